@@ -24,55 +24,57 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15swarmpy/pb/raft.proto\x12\nswarmpy.v1\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\">\n\nRaftMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06log_id\x18\x03 \x01(\x06\"6\n\x0bRaftMembers\x12\'\n\x07members\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.RaftMember\"=\n\nRaftBallot\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x11\n\tvoted_for\x18\x02 \x01(\t\x12\x0e\n\x06log_id\x18\x03 \x01(\x06\"\'\n\x08RaftBase\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\"\xa2\x01\n\nRaftRecord\x12&\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x15.swarmpy.v1.RaftEntryH\x00\x12(\n\x06\x62\x61llot\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.RaftBallotH\x00\x12$\n\x04\x62\x61se\x18\x03 \x01(\x0b\x32\x14.swarmpy.v1.RaftBaseH\x00\x12\x12\n\x08\x63ut_from\x18\x04 \x01(\x04H\x00\x42\x08\n\x06record\"E\n\tRaftBatch\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.RaftRecord\x12\x0f\n\x07padding\x18\x02 \x01(\x0c\"\x81\x01\n\x0eRaftFileHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x61ta_key_id\x18\x03 \x01(\r\x12\x0c\n\x04salt\x18\x04 \x01(\x0c\x12\x16\n\x0eprevious_bytes\x18\x05 \x01(\x04\x12\x12\n\nlog_number\x18\x06 \x01(\x04\"\x9b\x01\n\x12RaftSnapshotHeader\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12(\n\x07members\x18\x03 \x01(\x0b\x32\x17.swarmpy.v1.RaftMembers\x12\x13\n\x0bstate_bytes\x18\x04 \x01(\x04\x12\x13\n\x0bstate_crc32\x18\x05 \x01(\r\x12\x14\n\x0cstate_crc32c\x18\x06 \x01(\r\"q\n\nRaftAppend\x12\x12\n\nprev_index\x18\x01 \x01(\x04\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x12&\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x15.swarmpy.v1.RaftEntry\"h\n\x0fRaftAppendReply\x12\x0f\n\x07success\x18\x01 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x02 \x01(\x04\x12\x1b\n\x13rejected_prev_index\x18\x03 \x01(\x04\x12\x12\n\nnext_index\x18\x04 \x01(\x04\"J\n\x0fRaftVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\x10\n\x08transfer\x18\x03 \x01(\x08\"\x0f\n\rRaftVoteReply\"J\n\x12RaftPreVoteRequest\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x12\n\nlast_index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\"2\n\x10RaftPreVoteReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\"\x1e\n\rRaftReadProbe\x12\r\n\x05round\x18\x01 \x01(\x04\"\x1e\n\rRaftReadReply\x12\r\n\x05round\x18\x01 \x01(\x04\"m\n\x11RaftSnapshotChunk\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12.\n\x06header\x18\x05 \x01(\x0b\x32\x1e.swarmpy.v1.RaftSnapshotHeaderJ\x04\x08\x01\x10\x02J\x04\x08\x03\x10\x04\"7\n\x11RaftSnapshotReply\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x13\n\x0bnext_offset\x18\x02 \x01(\x04\"\x10\n\x0eRaftTimeoutNow\"\n\n\x08RaftPing\"\x97\x05\n\tRaftFrame\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0e\n\x06log_id\x18\x0f \x01(\x06\x12(\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.RaftAppendH\x00\x12\x33\n\x0c\x61ppend_reply\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.RaftAppendReplyH\x00\x12\x33\n\x0cvote_request\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.RaftVoteRequestH\x00\x12/\n\nvote_reply\x18\x05 \x01(\x0b\x32\x19.swarmpy.v1.RaftVoteReplyH\x00\x12:\n\x10pre_vote_request\x18\x06 \x01(\x0b\x32\x1e.swarmpy.v1.RaftPreVoteRequestH\x00\x12\x36\n\x0epre_vote_reply\x18\x07 \x01(\x0b\x32\x1c.swarmpy.v1.RaftPreVoteReplyH\x00\x12/\n\nread_probe\x18\x08 \x01(\x0b\x32\x19.swarmpy.v1.RaftReadProbeH\x00\x12/\n\nread_reply\x18\t \x01(\x0b\x32\x19.swarmpy.v1.RaftReadReplyH\x00\x12\x37\n\x0esnapshot_chunk\x18\n \x01(\x0b\x32\x1d.swarmpy.v1.RaftSnapshotChunkH\x00\x12\x37\n\x0esnapshot_reply\x18\x0b \x01(\x0b\x32\x1d.swarmpy.v1.RaftSnapshotReplyH\x00\x12\x31\n\x0btimeout_now\x18\x0c \x01(\x0b\x32\x1a.swarmpy.v1.RaftTimeoutNowH\x00\x12$\n\x04ping\x18\r \x01(\x0b\x32\x14.swarmpy.v1.RaftPingH\x00\x42\x06\n\x04\x62odyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15swarmpy/pb/raft.proto\x12\nswarmpy.v1\">\n\x07RaftRun\x12\x13\n\x0b\x66irst_index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x10\n\x08\x63ommands\x18\x03 \x03(\x0c\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\">\n\nRaftMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06log_id\x18\x03 \x01(\x06\"6\n\x0bRaftMembers\x12\'\n\x07members\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.RaftMember\"=\n\nRaftBallot\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x11\n\tvoted_for\x18\x02 \x01(\t\x12\x0e\n\x06log_id\x18\x03 \x01(\x06\"\'\n\x08RaftBase\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\"\xc6\x01\n\nRaftRecord\x12&\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x15.swarmpy.v1.RaftEntryH\x00\x12(\n\x06\x62\x61llot\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.RaftBallotH\x00\x12$\n\x04\x62\x61se\x18\x03 \x01(\x0b\x32\x14.swarmpy.v1.RaftBaseH\x00\x12\x12\n\x08\x63ut_from\x18\x04 \x01(\x04H\x00\x12\"\n\x03run\x18\x05 \x01(\x0b\x32\x13.swarmpy.v1.RaftRunH\x00\x42\x08\n\x06record\"E\n\tRaftBatch\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.RaftRecord\x12\x0f\n\x07padding\x18\x02 \x01(\x0c\"\x81\x01\n\x0eRaftFileHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x61ta_key_id\x18\x03 \x01(\r\x12\x0c\n\x04salt\x18\x04 \x01(\x0c\x12\x16\n\x0eprevious_bytes\x18\x05 \x01(\x04\x12\x12\n\nlog_number\x18\x06 \x01(\x04\"\x9b\x01\n\x12RaftSnapshotHeader\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12(\n\x07members\x18\x03 \x01(\x0b\x32\x17.swarmpy.v1.RaftMembers\x12\x13\n\x0bstate_bytes\x18\x04 \x01(\x04\x12\x13\n\x0bstate_crc32\x18\x05 \x01(\r\x12\x14\n\x0cstate_crc32c\x18\x06 \x01(\r\"r\n\nRaftAppend\x12\x12\n\nprev_index\x18\x01 \x01(\x04\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x12!\n\x04runs\x18\x05 \x03(\x0b\x32\x13.swarmpy.v1.RaftRunJ\x04\x08\x04\x10\x05\"h\n\x0fRaftAppendReply\x12\x0f\n\x07success\x18\x01 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x02 \x01(\x04\x12\x1b\n\x13rejected_prev_index\x18\x03 \x01(\x04\x12\x12\n\nnext_index\x18\x04 \x01(\x04\"J\n\x0fRaftVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\x10\n\x08transfer\x18\x03 \x01(\x08\"\x0f\n\rRaftVoteReply\"J\n\x12RaftPreVoteRequest\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x12\n\nlast_index\x18\x02 \x01(\x04\x12\x11\n\tlast_term\x18\x03 \x01(\x04\"2\n\x10RaftPreVoteReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\"\x1e\n\rRaftReadProbe\x12\r\n\x05round\x18\x01 \x01(\x04\"\x1e\n\rRaftReadReply\x12\r\n\x05round\x18\x01 \x01(\x04\"m\n\x11RaftSnapshotChunk\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12.\n\x06header\x18\x05 \x01(\x0b\x32\x1e.swarmpy.v1.RaftSnapshotHeaderJ\x04\x08\x01\x10\x02J\x04\x08\x03\x10\x04\"7\n\x11RaftSnapshotReply\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x13\n\x0bnext_offset\x18\x02 \x01(\x04\"\x10\n\x0eRaftTimeoutNow\"\n\n\x08RaftPing\"\x97\x05\n\tRaftFrame\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0e\n\x06log_id\x18\x0f \x01(\x06\x12(\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.RaftAppendH\x00\x12\x33\n\x0c\x61ppend_reply\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.RaftAppendReplyH\x00\x12\x33\n\x0cvote_request\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.RaftVoteRequestH\x00\x12/\n\nvote_reply\x18\x05 \x01(\x0b\x32\x19.swarmpy.v1.RaftVoteReplyH\x00\x12:\n\x10pre_vote_request\x18\x06 \x01(\x0b\x32\x1e.swarmpy.v1.RaftPreVoteRequestH\x00\x12\x36\n\x0epre_vote_reply\x18\x07 \x01(\x0b\x32\x1c.swarmpy.v1.RaftPreVoteReplyH\x00\x12/\n\nread_probe\x18\x08 \x01(\x0b\x32\x19.swarmpy.v1.RaftReadProbeH\x00\x12/\n\nread_reply\x18\t \x01(\x0b\x32\x19.swarmpy.v1.RaftReadReplyH\x00\x12\x37\n\x0esnapshot_chunk\x18\n \x01(\x0b\x32\x1d.swarmpy.v1.RaftSnapshotChunkH\x00\x12\x37\n\x0esnapshot_reply\x18\x0b \x01(\x0b\x32\x1d.swarmpy.v1.RaftSnapshotReplyH\x00\x12\x31\n\x0btimeout_now\x18\x0c \x01(\x0b\x32\x1a.swarmpy.v1.RaftTimeoutNowH\x00\x12$\n\x04ping\x18\r \x01(\x0b\x32\x14.swarmpy.v1.RaftPingH\x00\x42\x06\n\x04\x62odyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.raft_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RAFTENTRY']._serialized_start=37
-  _globals['_RAFTENTRY']._serialized_end=94
-  _globals['_RAFTMEMBER']._serialized_start=96
-  _globals['_RAFTMEMBER']._serialized_end=158
-  _globals['_RAFTMEMBERS']._serialized_start=160
-  _globals['_RAFTMEMBERS']._serialized_end=214
-  _globals['_RAFTBALLOT']._serialized_start=216
-  _globals['_RAFTBALLOT']._serialized_end=277
-  _globals['_RAFTBASE']._serialized_start=279
-  _globals['_RAFTBASE']._serialized_end=318
-  _globals['_RAFTRECORD']._serialized_start=321
-  _globals['_RAFTRECORD']._serialized_end=483
-  _globals['_RAFTBATCH']._serialized_start=485
-  _globals['_RAFTBATCH']._serialized_end=554
-  _globals['_RAFTFILEHEADER']._serialized_start=557
-  _globals['_RAFTFILEHEADER']._serialized_end=686
-  _globals['_RAFTSNAPSHOTHEADER']._serialized_start=689
-  _globals['_RAFTSNAPSHOTHEADER']._serialized_end=844
-  _globals['_RAFTAPPEND']._serialized_start=846
-  _globals['_RAFTAPPEND']._serialized_end=959
-  _globals['_RAFTAPPENDREPLY']._serialized_start=961
-  _globals['_RAFTAPPENDREPLY']._serialized_end=1065
-  _globals['_RAFTVOTEREQUEST']._serialized_start=1067
-  _globals['_RAFTVOTEREQUEST']._serialized_end=1141
-  _globals['_RAFTVOTEREPLY']._serialized_start=1143
-  _globals['_RAFTVOTEREPLY']._serialized_end=1158
-  _globals['_RAFTPREVOTEREQUEST']._serialized_start=1160
-  _globals['_RAFTPREVOTEREQUEST']._serialized_end=1234
-  _globals['_RAFTPREVOTEREPLY']._serialized_start=1236
-  _globals['_RAFTPREVOTEREPLY']._serialized_end=1286
-  _globals['_RAFTREADPROBE']._serialized_start=1288
-  _globals['_RAFTREADPROBE']._serialized_end=1318
-  _globals['_RAFTREADREPLY']._serialized_start=1320
-  _globals['_RAFTREADREPLY']._serialized_end=1350
-  _globals['_RAFTSNAPSHOTCHUNK']._serialized_start=1352
-  _globals['_RAFTSNAPSHOTCHUNK']._serialized_end=1461
-  _globals['_RAFTSNAPSHOTREPLY']._serialized_start=1463
-  _globals['_RAFTSNAPSHOTREPLY']._serialized_end=1518
-  _globals['_RAFTTIMEOUTNOW']._serialized_start=1520
-  _globals['_RAFTTIMEOUTNOW']._serialized_end=1536
-  _globals['_RAFTPING']._serialized_start=1538
-  _globals['_RAFTPING']._serialized_end=1548
-  _globals['_RAFTFRAME']._serialized_start=1551
-  _globals['_RAFTFRAME']._serialized_end=2214
+  _globals['_RAFTRUN']._serialized_start=37
+  _globals['_RAFTRUN']._serialized_end=99
+  _globals['_RAFTENTRY']._serialized_start=101
+  _globals['_RAFTENTRY']._serialized_end=158
+  _globals['_RAFTMEMBER']._serialized_start=160
+  _globals['_RAFTMEMBER']._serialized_end=222
+  _globals['_RAFTMEMBERS']._serialized_start=224
+  _globals['_RAFTMEMBERS']._serialized_end=278
+  _globals['_RAFTBALLOT']._serialized_start=280
+  _globals['_RAFTBALLOT']._serialized_end=341
+  _globals['_RAFTBASE']._serialized_start=343
+  _globals['_RAFTBASE']._serialized_end=382
+  _globals['_RAFTRECORD']._serialized_start=385
+  _globals['_RAFTRECORD']._serialized_end=583
+  _globals['_RAFTBATCH']._serialized_start=585
+  _globals['_RAFTBATCH']._serialized_end=654
+  _globals['_RAFTFILEHEADER']._serialized_start=657
+  _globals['_RAFTFILEHEADER']._serialized_end=786
+  _globals['_RAFTSNAPSHOTHEADER']._serialized_start=789
+  _globals['_RAFTSNAPSHOTHEADER']._serialized_end=944
+  _globals['_RAFTAPPEND']._serialized_start=946
+  _globals['_RAFTAPPEND']._serialized_end=1060
+  _globals['_RAFTAPPENDREPLY']._serialized_start=1062
+  _globals['_RAFTAPPENDREPLY']._serialized_end=1166
+  _globals['_RAFTVOTEREQUEST']._serialized_start=1168
+  _globals['_RAFTVOTEREQUEST']._serialized_end=1242
+  _globals['_RAFTVOTEREPLY']._serialized_start=1244
+  _globals['_RAFTVOTEREPLY']._serialized_end=1259
+  _globals['_RAFTPREVOTEREQUEST']._serialized_start=1261
+  _globals['_RAFTPREVOTEREQUEST']._serialized_end=1335
+  _globals['_RAFTPREVOTEREPLY']._serialized_start=1337
+  _globals['_RAFTPREVOTEREPLY']._serialized_end=1387
+  _globals['_RAFTREADPROBE']._serialized_start=1389
+  _globals['_RAFTREADPROBE']._serialized_end=1419
+  _globals['_RAFTREADREPLY']._serialized_start=1421
+  _globals['_RAFTREADREPLY']._serialized_end=1451
+  _globals['_RAFTSNAPSHOTCHUNK']._serialized_start=1453
+  _globals['_RAFTSNAPSHOTCHUNK']._serialized_end=1562
+  _globals['_RAFTSNAPSHOTREPLY']._serialized_start=1564
+  _globals['_RAFTSNAPSHOTREPLY']._serialized_end=1619
+  _globals['_RAFTTIMEOUTNOW']._serialized_start=1621
+  _globals['_RAFTTIMEOUTNOW']._serialized_end=1637
+  _globals['_RAFTPING']._serialized_start=1639
+  _globals['_RAFTPING']._serialized_end=1649
+  _globals['_RAFTFRAME']._serialized_start=1652
+  _globals['_RAFTFRAME']._serialized_end=2315
 # @@protoc_insertion_point(module_scope)

@@ -19,12 +19,40 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
-class RaftEntry(_message.Message):
+class RaftRun(_message.Message):
     """--- what is replicated
 
-    One entry of the log. The first byte of `command` says what follows it: 0 a transaction,
-    1 nothing (a leader's first entry), 2 a RaftMembers.
+    Entries of the log that follow each other in one term. The first byte of a command says what
+    follows it: 0 a transaction, 1 nothing (a leader's first entry), 2 a RaftMembers.
     """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_INDEX_FIELD_NUMBER: _builtins.int
+    TERM_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    first_index: _builtins.int
+    term: _builtins.int
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def __init__(
+        self,
+        *,
+        first_index: _builtins.int = ...,
+        term: _builtins.int = ...,
+        commands: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "first_index", b"first_index", "term", b"term"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RaftRun: _TypeAlias = RaftRun  # noqa: Y015
+
+@_typing.final
+class RaftEntry(_message.Message):
+    """One entry, as files before version 3 have them."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -161,6 +189,7 @@ class RaftRecord(_message.Message):
     BALLOT_FIELD_NUMBER: _builtins.int
     BASE_FIELD_NUMBER: _builtins.int
     CUT_FROM_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     cut_from: _builtins.int
     """this entry and all after it are void"""
     @_builtins.property
@@ -169,6 +198,8 @@ class RaftRecord(_message.Message):
     def ballot(self) -> Global___RaftBallot: ...
     @_builtins.property
     def base(self) -> Global___RaftBase: ...
+    @_builtins.property
+    def run(self) -> Global___RaftRun: ...
     def __init__(
         self,
         *,
@@ -176,12 +207,13 @@ class RaftRecord(_message.Message):
         ballot: Global___RaftBallot | None = ...,
         base: Global___RaftBase | None = ...,
         cut_from: _builtins.int = ...,
+        run: Global___RaftRun | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ballot", b"ballot", "base", b"base", "cut_from", b"cut_from", "entry", b"entry", "record", b"record"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ballot", b"ballot", "base", b"base", "cut_from", b"cut_from", "entry", b"entry", "record", b"record", "run", b"run"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ballot", b"ballot", "base", b"base", "cut_from", b"cut_from", "entry", b"entry", "record", b"record"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ballot", b"ballot", "base", b"base", "cut_from", b"cut_from", "entry", b"entry", "record", b"record", "run", b"run"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["entry", "ballot", "base", "cut_from"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["entry", "ballot", "base", "cut_from", "run"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
@@ -300,23 +332,23 @@ class RaftAppend(_message.Message):
     PREV_INDEX_FIELD_NUMBER: _builtins.int
     PREV_TERM_FIELD_NUMBER: _builtins.int
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
-    ENTRIES_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
     prev_index: _builtins.int
     prev_term: _builtins.int
     commit_index: _builtins.int
     @_builtins.property
-    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___RaftEntry]: ...
+    def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___RaftRun]: ...
     def __init__(
         self,
         *,
         prev_index: _builtins.int = ...,
         prev_term: _builtins.int = ...,
         commit_index: _builtins.int = ...,
-        entries: _abc.Iterable[Global___RaftEntry] | None = ...,
+        runs: _abc.Iterable[Global___RaftRun] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "entries", b"entries", "prev_index", b"prev_index", "prev_term", b"prev_term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "prev_index", b"prev_index", "prev_term", b"prev_term", "runs", b"runs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

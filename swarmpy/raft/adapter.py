@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
-from typing import Any, Final, NoReturn, Protocol
+from typing import Any, NoReturn, Protocol
 
 from swarmpy.raft.audited import private_copy
 from swarmpy.raft.commands import Entry
@@ -22,9 +22,6 @@ class Role(IntEnum):
     FOLLOWER = 0
     CANDIDATE = 1
     LEADER = 2
-
-
-_ROLES: Final[tuple[Role, ...]] = tuple(Role)
 
 
 class CoreOwner(Protocol):
@@ -57,6 +54,7 @@ class Core:
     def __init__(
         self, node_id: str, log: RaftLog, owner: CoreOwner, settings: RaftSettings
     ) -> None:
+        self.role = Role.FOLLOWER
         self._log = log
         self._owner = owner
         self._settings = settings
@@ -89,7 +87,7 @@ class Core:
             leaderFallbackTimeout=settings.election_min_s,
             connectionTimeout=settings.election_max_s,
             commandsWaitLeader=False,
-            onStateChanged=lambda was, role: self._owner.role_changed(Role(was), Role(role)),
+            onStateChanged=self._role_changed,
         )
 
     def _wire(self) -> Wire:
@@ -121,10 +119,6 @@ class Core:
         }
 
     # --- what it knows
-
-    @property
-    def role(self) -> Role:
-        return _ROLES[int(self._core._SyncObj__raftState)]  # noqa: SLF001
 
     @property
     def term(self) -> int:
@@ -241,18 +235,15 @@ class Core:
         self, peer: str, term: int, prev: tuple[int, int], entries: list[Entry], commit_index: int
     ) -> bool:
         """Let entries follow `prev` (index, term) in the log; False when that is not there."""
-        self._receive(
-            peer,
-            {
-                "type": "append_entries",
-                "term": term,
-                "prevLogIdx": prev[0],
-                "prevLogTerm": prev[1],
-                "entries": entries,
-                "commit_index": commit_index,
-            },
-        )
-        return self._matched.pop()
+        said = {"type": "append_entries", "term": term, "commit_index": commit_index}
+        self._receive(peer, {**said, "prevLogIdx": prev[0], "prevLogTerm": prev[1]})
+        if not self._matched.pop():
+            return False
+        if entries:
+            self._log.extend(entries)  # it has cut what differs, and would add them one by one
+            if commit_index > prev[0]:
+                return self.append(peer, term, entries[-1][1:], [], commit_index)
+        return True
 
     def consider_vote(self, peer: str, term: int, last: tuple[int, int]) -> None:
         """Vote for a candidate whose log ends with `last` (index, term), or do not."""
@@ -277,6 +268,10 @@ class Core:
             index = self._owner.may_commit(index, self._committed)
         self._set("raftCommitIndex", index)
         self._committed = index
+
+    def _role_changed(self, was: int, role: int) -> None:
+        self.role = Role(role)
+        self._owner.role_changed(Role(was), self.role)
 
     def _heartbeat(self) -> None:
         self._set("newAppendEntriesTime", self._owner.now() + self._settings.heartbeat_s)

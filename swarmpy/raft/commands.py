@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import count, groupby, repeat
+from operator import itemgetter
 from typing import Final, TypeAlias
 
-from swarmpy.pb.raft_pb2 import RaftMember, RaftMembers
+from swarmpy.pb.raft_pb2 import RaftMember, RaftMembers, RaftRun
 
 Entry: TypeAlias = tuple[bytes, int, int]
 """(command, index, term), as pysyncobj keeps them."""
@@ -30,6 +32,20 @@ NO_OP: Final = 1
 MEMBERSHIP: Final = 2
 
 NO_OP_COMMAND: Final = bytes([NO_OP])
+
+
+def numbered(commands: Iterable[bytes], first_index: int, term: int) -> list[Entry]:
+    """Return commands as entries that follow each other."""
+    return list(zip(commands, count(first_index), repeat(term)))
+
+
+def write_runs(entries: Iterable[Entry], add: Callable[[], RaftRun]) -> None:
+    """Write entries that follow each other into runs, which `add` gives: one for each term."""
+    for term, of_term in groupby(entries, itemgetter(2)):
+        commands, indexes, _ = zip(*of_term, strict=True)
+        run = add()
+        run.first_index, run.term = indexes[0], term
+        run.commands.extend(commands)
 
 
 def transaction(data: bytes) -> bytes:

@@ -21,7 +21,9 @@ from swarmpy.raft import refused
 from swarmpy.raft.sealing import SALT_BYTES, TAG_BYTES, FileSeal, Sealing
 
 MAGIC: Final = b"\xa5SwPyR2\n"
-VERSION: Final = 2
+VERSION: Final = 3
+_READ: Final = (2, VERSION)
+"""Version 2 differs in that each entry of the log is a `RaftRecord` of its own."""
 _FIXED: Final = struct.Struct("<8sHH")
 _CRC: Final = struct.Struct("<I")
 _BODY_AT: Final = _FIXED.size + _CRC.size
@@ -70,7 +72,7 @@ def read_header(data: bytes, path: Path, sealing: Sealing) -> FileHeader | None:
     crc = data[_FIXED.size : _BODY_AT]
     if magic != MAGIC or len(rest) < length or crc != _checksum(fixed, rest):
         return None
-    if version != VERSION:
+    if version not in _READ:
         raise refused.newer_version(path, version)
     body, tag = rest[:-TAG_BYTES], rest[-TAG_BYTES:]
     content = RaftFileHeader.FromString(body)

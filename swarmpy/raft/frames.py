@@ -8,7 +8,7 @@ from google.protobuf.message import DecodeError
 
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftPing
 from swarmpy.raft.append import Append
-from swarmpy.raft.commands import MEMBERSHIP, Entry, members_in
+from swarmpy.raft.commands import MEMBERSHIP, Entry, members_in, numbered, write_runs
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +42,7 @@ def encode_append(term: int, append: Append) -> bytes:
     body = frame.append  # filled in place: a third of the time of making its parts first
     body.prev_index, body.prev_term = append.prev_index, append.prev_term
     body.commit_index = append.commit_index
-    add = body.entries.add
-    for command, index, entry_term in append.entries:
-        entry = add()
-        entry.index, entry.term, entry.command = index, entry_term, command
+    write_runs(append.entries, body.runs.add)
     return frame.SerializeToString()
 
 
@@ -60,15 +57,12 @@ def _append_in(frame: RaftFrame) -> Append:
     if not index:
         raise _Unsound
     entries: list[Entry] = []
-    for entry in body.entries:
-        command, entry_index, entry_term = entry.command, entry.index, entry.term
-        index += 1
-        if entry_index != index or not term <= entry_term <= last_term:
+    for run in body.runs:
+        if run.first_index != index + len(entries) + 1 or not term <= run.term <= last_term:
             raise _Unsound
-        if not command or command[0] > MEMBERSHIP:
-            raise _Unsound
-        if command[0] == MEMBERSHIP:
-            members_in(command)
-        term = entry_term
-        entries.append((command, entry_index, entry_term))
+        commands, term = run.commands[:], run.term
+        for command in commands:
+            if not command or (command[0] >= MEMBERSHIP and members_in(command) is None):
+                raise _Unsound
+        entries += numbered(commands, run.first_index, term)
     return Append(body.prev_index, body.prev_term, entries, body.commit_index)

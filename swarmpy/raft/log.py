@@ -7,7 +7,7 @@ import asyncio
 from swarmpy.errors import StorageCorrupt
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBase, RaftRecord
 from swarmpy.raft import refused
-from swarmpy.raft.commands import MEMBERSHIP, NO_OP_COMMAND, Entry, Members, members_in
+from swarmpy.raft.commands import MEMBERSHIP, NO_OP_COMMAND, Entry, Members, members_in, numbered
 from swarmpy.raft.segments import Segments
 
 FIRST: Entry = (NO_OP_COMMAND, 1, 0)
@@ -30,6 +30,8 @@ class RaftLog:
         self.durable_index = 1
         self.needs_sync = False
         """Something was written since the last sync began."""
+        self.added_bytes = 0
+        """Of all commands that it was given, or has read back."""
         self._segments = segments
         self._written_index = 1
         self._syncing_index = 1
@@ -57,14 +59,12 @@ class RaftLog:
 
     def _replay(self, record: RaftRecord) -> None:
         match record.WhichOneof("record"):
+            case "run":
+                run = record.run
+                self._replay_entries(numbered(run.commands[:], run.first_index, run.term))
             case "entry":
                 entry = record.entry
-                if self.entries == [FIRST] and entry.index > 2:
-                    self.entries = []
-                elif entry.index != self.last_index + 1:
-                    directory = self._segments.directory
-                    raise refused.out_of_order(directory, entry.index, self.last_index)
-                self._add((entry.command, entry.index, entry.term))
+                self._replay_entries([(entry.command, entry.index, entry.term)])
             case "ballot":
                 self.term = record.ballot.term
                 self.voted_for = record.ballot.voted_for or None
@@ -81,6 +81,14 @@ class RaftLog:
                     "the Raft log holds a record that this version does not know",
                     remedy="run the version of SwarmPy that wrote it, or a newer one",
                 )
+
+    def _replay_entries(self, entries: list[Entry]) -> None:
+        index = entries[0][1]
+        if self.entries == [FIRST] and index > 2:
+            self.entries = []
+        elif index != self.last_index + 1:
+            raise refused.out_of_order(self._segments.directory, index, self.last_index)
+        self._add(entries)
 
     # --- what it holds
 
@@ -121,9 +129,8 @@ class RaftLog:
 
     def term_at(self, index: int) -> int | None:
         """Return an entry's term; None when it is not here."""
-        if not self.first_index <= index <= self.last_index:
-            return None
-        return self.entries[index - self.first_index][2]
+        position = index - self.first_index
+        return self.entries[position][2] if 0 <= position < len(self.entries) else None
 
     def slice(self, start: int, max_bytes: int) -> list[Entry]:
         """Return entries from `start` on: at least one, then up to `max_bytes` of commands."""
@@ -141,10 +148,13 @@ class RaftLog:
     # --- changes, in memory at once and queued for the disk
 
     def append(self, command: bytes, index: int, term: int) -> None:
-        assert index == self.entries[-1][1] + 1, (index, self.last_index)
-        entry = (command, index, term)
-        self._add(entry)
-        self._segments.put(entry)
+        self.extend([(command, index, term)])
+
+    def extend(self, entries: list[Entry]) -> None:
+        """Append some entries that follow each other."""
+        assert entries[0][1] == self.last_index + 1, (entries[0][1], self.last_index)
+        self._add(entries)
+        self._segments.put(*entries)
 
     def cut_from(self, index: int) -> None:
         """Drop this entry and all after it."""
@@ -226,12 +236,14 @@ class RaftLog:
     def _ballot(self) -> RaftBallot:
         return RaftBallot(term=self.term, voted_for=self.voted_for or "", log_id=self.log_id)
 
-    def _add(self, entry: Entry) -> None:
-        self.entries.append(entry)
-        if entry[0][0] == MEMBERSHIP:
-            members = members_in(entry[0])
-            assert members is not None
-            self._configurations.append((entry[1], members))
+    def _add(self, entries: list[Entry]) -> None:
+        self.entries += entries
+        for command, index, _ in entries:
+            self.added_bytes += len(command)
+            if command[0] == MEMBERSHIP:
+                members = members_in(command)
+                assert members is not None
+                self._configurations.append((index, members))
 
     def _cut(self, index: int) -> None:
         del self.entries[index - self.first_index :]

@@ -154,7 +154,8 @@ class Member:
             self._elections.tick()
         self._append_proposals()
         if self.core.commit():
-            self._send_new()  # before what is committed is applied: followers wait for it
+            # Before what is committed is applied: followers wait for it.
+            self.replication.send_new(self.core.term, self.core.commit_index)
         with self._full_disk:
             self.core.tick()
         self.voters.adopt()
@@ -184,14 +185,13 @@ class Member:
         self.reachable.ping_if_due(self.voters.others, self.core.term, now)
 
     @property
-    def has_untold_commit(self) -> bool:
-        """Followers do not know yet how much is committed."""
-        leads = self.core.role is Role.LEADER
-        return leads and self.core.commit_index > self.replication.told_commit
+    def has_untold(self) -> bool:
+        """Followers were not told yet that the whole log is committed."""
+        return not self.replication.has_told(self.log.last_index)
 
     def tell_commit(self, index: int) -> None:
         """Tell followers what is committed, unless frames have told them of `index` meanwhile."""
-        if self.has_untold_commit and self.replication.told_commit < index:
+        if not self.replication.has_told(index):
             self.replication.tell_commit(self.core.term, self.core.commit_index)
 
     def publish(self) -> None:
@@ -272,14 +272,10 @@ class Member:
             self.proposals.append_group(self.core.term)
             self.voters.adopt()
 
-    def _send_new(self) -> None:
-        self.replication.send_new(self.core.term, self.core.commit_index)
-
     def _lead(self) -> None:
-        """Send what followers lack, and step down once this member's removal is committed."""
+        """See to reads, and step down once this member's removal is committed."""
         if self.core.role is not Role.LEADER:
             return
-        self._send_new()
         self.reads.send_probes(self.log.members)
         self.reads.release(self.log.members)
         is_removed = self.node_id not in self.log.members

@@ -127,7 +127,7 @@ class RaftNode:
             async with TaskGroup() as tasks:
                 tasks.create_task(self._failures.raise_first())
                 tasks.create_task(self._tick())
-                tasks.create_task(self._tell_commits())
+                tasks.create_task(self._tell_the_rest())
                 tasks.create_task(self._snapshots.run())
                 tasks.create_task(self._membership.note_log_ids())
         except BaseExceptionGroup as failures:
@@ -200,11 +200,10 @@ class RaftNode:
         if not self._running or self._member.core.role is not Role.LEADER:
             raise NotLeader.ask(self._member.leader_address)
         proposals = self._member.proposals
+        joins_others = proposals.has_more
         applied = proposals.add(command)
-        if proposals.is_lone:
-            self._turns.now()
-        else:
-            self._turns.soon()
+        if not joins_others:
+            (self._turns.now if proposals.is_lone else self._turns.soon)()
         return applied
 
     def _on_frames(self, peer: str, frames: Sequence[bytes]) -> None:
@@ -225,7 +224,7 @@ class RaftNode:
 
     def _take_turn(self) -> None:
         self._member.turn(self._clock.monotonic())
-        if self._member.has_untold_commit:
+        if not self._untold.is_set() and self._member.has_untold:
             self._untold.set()
         self._snapshots.take_if_due()
         if self._member.proposals.has_more:
@@ -237,12 +236,13 @@ class RaftNode:
             self._turns.now()
             await self._clock.sleep(self._settings.tick_s)
 
-    async def _tell_commits(self) -> None:
+    async def _tell_the_rest(self) -> None:
         while True:
             await self._untold.wait()
-            self._untold.clear()
             untold_index = self._member.core.commit_index
-            await self._clock.sleep(self._settings.commit_notice_s)
+            await self._clock.sleep(self._settings.linger_s)
+            self._untold.clear()
+            self._turns.now()
             self._member.tell_commit(untold_index)
 
     def _first(self, failures: BaseExceptionGroup[BaseException]) -> BaseException:

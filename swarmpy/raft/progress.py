@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from dataclasses import dataclass, field
 
@@ -22,18 +23,24 @@ class Progress:
     """Last index of each append without an answer, oldest first."""
     snapshot: Outgoing | None = None
     lost_entries: bool = False
+    told_commit: int = 0
+    sent_at: float = -math.inf
+    """When it was sent entries last, in monotonic seconds."""
+    place: tuple[int, float] = (0, 0.0)
+    """Of two followers, lower for the one that holds more, or held as much sooner."""
 
     def has_room(self, window_frames: int) -> bool:
         return len(self.waiting) < (1 if self.probing else window_frames)
 
-    def sent(self, last_index: int) -> None:
+    def sent(self, last_index: int, now: float) -> None:
         """Note that entries up to `last_index` are under way."""
         self.waiting.append(last_index)
-        self.next_index = last_index + 1
+        self.next_index, self.sent_at = last_index + 1, now
 
-    def matched(self, index: int) -> None:
+    def matched(self, index: int, now: float) -> None:
         """Note that the follower holds everything up to `index` durably."""
-        self.match_index = max(self.match_index, index)
+        if index > self.match_index:
+            self.match_index, self.place = index, (-index, now)
         self.next_index = max(self.next_index, self.match_index + 1)
         self.probing = False
         while self.waiting and self.waiting[0] <= self.match_index:

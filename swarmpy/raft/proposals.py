@@ -14,6 +14,7 @@ from collections import deque
 from typing import TypeAlias
 
 from swarmpy.errors import NotLeader, OutcomeUnknown, StorageFull
+from swarmpy.raft.commands import numbered
 from swarmpy.raft.log import RaftLog
 from swarmpy.raft.settings import RaftSettings
 
@@ -60,7 +61,7 @@ class Proposals:
 
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command for the next turn; the future gives its index once applied."""
-        applied: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        applied: asyncio.Future[int] = asyncio.Future()
         self._queue.append((command, applied))
         return applied
 
@@ -73,12 +74,10 @@ class Proposals:
         if self.paused or not self._queue:
             return
         first_index = self._log.last_index + 1
-        append, appended = self._log.append, self._appended
-        group = self._take_group()
-        self._last_group = len(group)
-        for index, (command, applied) in enumerate(group, first_index):
-            append(command, index, term)
-            appended[index] = applied
+        commands, waiting = zip(*self._take_group(), strict=True)
+        self._last_group = len(commands)
+        self._log.extend(numbered(commands, first_index, term))
+        self._appended.update(enumerate(waiting, first_index))
         try:
             self._log.write_out()
         except OSError as error:

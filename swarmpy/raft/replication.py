@@ -8,6 +8,7 @@ import structlog
 
 from swarmpy.pb.raft_pb2 import RaftAppendReply, RaftFrame, RaftSnapshotReply, RaftTimeoutNow
 from swarmpy.raft.append import Append
+from swarmpy.raft.commit import quorum_size
 from swarmpy.raft.frames import encode_append
 from swarmpy.raft.log import RaftLog
 from swarmpy.raft.progress import Progress
@@ -38,8 +39,6 @@ class Replication:
         self._now = now
         self._progress: dict[str, Progress] = {}
         self._linked: set[str] = set()
-        self.told_commit = 0
-        """The newest commit index that was sent to anybody."""
         self._made_for: tuple[int, ...] = ()
         self._made: tuple[bytes, int] = (b"", 0)
         """The last append that was made, and its last entry: followers in step get the same."""
@@ -51,6 +50,10 @@ class Replication:
     def durable(self) -> dict[str, int]:
         """Return what each follower holds durably."""
         return {peer: progress.match_index for peer, progress in self._progress.items()}
+
+    def has_told(self, commit_index: int) -> bool:
+        """Say whether all followers in reach were sent that so much is committed."""
+        return all(progress.told_commit >= commit_index for _, progress in self._in_reach())
 
     def most_advanced(self, voters: Iterable[str]) -> str | None:
         """Return the voting follower that holds the most of the log."""
@@ -89,9 +92,19 @@ class Replication:
     # --- sending
 
     def send_new(self, term: int, commit_index: int) -> None:
-        """Send what followers lack, as far as their windows allow."""
-        last_index = self._log.last_index
-        for peer, progress in self._in_reach():
+        """Send what followers lack, as far as their windows allow.
+
+        Those that a quorum can do without get a frame every `linger_s` at most, with all that has
+        gathered: under load they, their disks and the leader have less to do. One that overtakes
+        another takes its place.  Source: Moraru et al. 2013, Egalitarian Paxos, "thrifty".
+        """
+        last_index, voters = self._log.last_index, self._log.members
+        lately = self._now() - self._settings.linger_s
+        needed = quorum_size(voters) - 1
+        for peer, progress in sorted(self._in_reach(), key=lambda one: one[1].place):
+            if needed <= 0 and progress.sent_at > lately:
+                continue
+            needed -= peer in voters
             while progress.next_index <= last_index and progress.snapshot is None:
                 if not progress.has_room(self._settings.window_frames):
                     break
@@ -100,7 +113,6 @@ class Replication:
 
     def heartbeat(self, term: int, commit_index: int) -> None:
         """Say to every follower that the lead is held, and what is committed."""
-        self.told_commit = commit_index
         for peer, progress in self._in_reach():
             if progress.snapshot is not None:
                 self._push_snapshot(peer, progress, progress.snapshot, term)
@@ -110,7 +122,6 @@ class Replication:
 
     def tell_commit(self, term: int, commit_index: int) -> None:
         """Say what is committed, for want of entries that would carry it."""
-        self.told_commit = commit_index
         for peer, progress in self._in_reach():
             self._send_sign_of_life(peer, progress, term, commit_index)
 
@@ -131,8 +142,8 @@ class Replication:
         frame, last_index = self._made
         if not self._send(peer, frame):
             return False
-        progress.sent(last_index)
-        self.told_commit = max(self.told_commit, commit_index)
+        progress.sent(last_index, self._now())
+        progress.told_commit = commit_index
         return True
 
     def _send_sign_of_life(
@@ -142,6 +153,7 @@ class Replication:
         prev_index = max(progress.next_index - 1, self._log.first_index)
         prev_term = self._log.term_at(prev_index)
         assert prev_term is not None, (prev_index, self._log.last_index)
+        progress.told_commit = commit_index
         self._send(peer, encode_append(term, Append(prev_index, prev_term, [], commit_index)))
 
     # --- answers
@@ -152,7 +164,7 @@ class Replication:
         if progress is None:
             return False
         if reply.success:
-            progress.matched(reply.match_index)
+            progress.matched(reply.match_index, self._now())
         elif not progress.rejected(reply) and reply.next_index <= progress.match_index:
             self._report_loss(peer, progress)
         if progress.snapshot is not None and progress.match_index >= progress.snapshot.index:

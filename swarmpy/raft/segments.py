@@ -24,20 +24,16 @@ import structlog
 
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBatch, RaftRecord
 from swarmpy.raft import refused
-from swarmpy.raft.commands import Entry
+from swarmpy.raft.batches import Written, batches, needed_for, payload
 from swarmpy.raft.file_header import FileHeader, make_header
 from swarmpy.raft.log_file import LogFile, read_log_file
-from swarmpy.raft.records import HEAD_BYTES, Kind, frame, padding_bytes
-from swarmpy.raft.sealing import TAG_BYTES, Sealing
+from swarmpy.raft.records import Kind, frame
+from swarmpy.raft.sealing import Sealing
 from swarmpy.seams import AppendFile, Disk
 
 log = structlog.get_logger()
 
 _NAME: Final = re.compile(r"log-(\d{10})")
-_BATCH_BYTES: Final = 1 << 20
-"""More than this in commands is written as several records."""
-_FIELD_BYTES: Final = 2
-"""What a short field takes beside its content."""
 
 
 @dataclass(slots=True)
@@ -77,8 +73,8 @@ class Segments:
         self._sealing = sealing
         self._ahead_bytes = ahead_bytes
         self._segments: list[_Segment] = []
-        self._waiting: list[Entry | RaftRecord] = []
-        """What is not in the file yet. Entries are most of it: they become records as one."""
+        self._waiting: list[Written] = []
+        """What is not in the file yet."""
         self._open: _Open | None = None
         self._syncing_bytes = 0
 
@@ -127,7 +123,7 @@ class Segments:
     def _noted(self, records: list[RaftRecord]) -> Iterator[RaftRecord]:
         segment = self._segments[-1]
         for record in records:
-            segment.last_index = max(segment.last_index, _index_of(record))
+            segment.last_index = max(segment.last_index, needed_for(record))
             yield record
 
     def _make_durable(self, path: Path) -> None:
@@ -144,9 +140,9 @@ class Segments:
 
     # --- writing
 
-    def put(self, record: Entry | RaftRecord) -> None:
-        """Queue an entry, or a record of something else, for the next `write_out`."""
-        self._waiting.append(record)
+    def put(self, *written: Written) -> None:
+        """Queue entries, or a record of something else, for the next `write_out`."""
+        self._waiting += written
 
     def take_back(self, count: int) -> None:
         """Forget the last `count` records that were queued and not written."""
@@ -166,19 +162,21 @@ class Segments:
         if self._open is None:
             self.begin(ballot)
         file, segment = self._current()
-        framed = self._framed(file, segment.size)
+        written = list(batches(self._waiting))
+        framed = self._framed(file, written, segment.size)
         file.file.append(framed)
         segment.size += len(framed)
-        segment.last_index = max(segment.last_index, *map(_index_of, self._waiting))
+        for batch in written:
+            segment.last_index = max(segment.last_index, *map(needed_for, batch.records))
         self._waiting.clear()
 
-    def _framed(self, file: _Open, offset: int) -> bytes:
+    def _framed(self, file: _Open, written: Sequence[RaftBatch], offset: int) -> bytes:
         pieces: list[bytes] = []
-        for batch in _batches(self._waiting):
-            payload = _payload(batch, offset)
+        for batch in written:
+            data = payload(batch, offset)
             number, file.next_number = file.next_number, file.next_number + 1
             seal = file.header.seal
-            pieces.append(frame(seal, Kind.BATCH, number, payload, offset, file.durable_bytes))
+            pieces.append(frame(seal, Kind.BATCH, number, data, offset, file.durable_bytes))
             offset += len(pieces[-1])
         return b"".join(pieces)
 
@@ -219,7 +217,7 @@ class Segments:
         previous_bytes = self._segments[-1].size if self._segments else 0
         path = self.directory / f"log-{number:010d}"
         header = make_header(self._sealing, path.name, previous_bytes=previous_bytes)
-        first = _payload([RaftRecord(ballot=ballot)], len(header.data))
+        first = payload(RaftBatch(records=[RaftRecord(ballot=ballot)]), len(header.data))
         data = header.data + frame(header.seal, Kind.BATCH, 0, first, len(header.data))
         self._disk.replace(path, data)
         file = self._disk.append_to(path, self._ahead_bytes)
@@ -254,41 +252,3 @@ class Segments:
     def _current(self) -> tuple[_Open, _Segment]:
         assert self._open is not None, "nothing was written yet"
         return self._open, self._segments[-1]
-
-
-def _index_of(record: Entry | RaftRecord) -> int:
-    """Return the entry that a record is needed for; 0 for one that each file begins with."""
-    if isinstance(record, tuple):
-        return record[1]
-    return record.entry.index or record.base.index
-
-
-def _payload(records: Sequence[Entry | RaftRecord], offset: int) -> bytes:
-    """Return a batch that is to stand at an offset, padded if need be."""
-    batch = RaftBatch()
-    add = batch.records.add
-    for record in records:
-        if isinstance(record, tuple):
-            entry = add().entry  # filled in place: half the time of making it first
-            entry.command, entry.index, entry.term = record
-        else:
-            add().CopyFrom(record)
-    missing = padding_bytes(offset + HEAD_BYTES + batch.ByteSize() + TAG_BYTES)
-    if missing:
-        batch.padding = bytes(max(missing - _FIELD_BYTES, 1))
-    return batch.SerializeToString()
-
-
-def _batches(records: list[Entry | RaftRecord]) -> Iterator[list[Entry | RaftRecord]]:
-    """Yield the records in lists that one record of the file can hold each."""
-    batch: list[Entry | RaftRecord] = []
-    size = 0
-    for record in records:
-        batch.append(record)
-        if isinstance(record, tuple):
-            size += len(record[0])
-        if size >= _BATCH_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch

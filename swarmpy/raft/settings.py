@@ -33,9 +33,10 @@ class RaftSettings:
     tick_s: float = 0.05
     """Between two looks at the clock, at most heartbeat_s. Raised: less work when idle, and
     every timeout up to this much later."""
-    commit_notice_s: float = 0.01
-    """How long a leader waits for a frame that happens to tell followers what is committed,
-    before it makes one; so long followers apply later. Lowered: more frames under light load."""
+    linger_s: float = 0.01
+    """How long a leader keeps what nobody waits for: the news of a commit, and entries for a
+    follower that the quorum can do without. Raised: followers apply later, and a commit waits
+    longer when one that it counted on stalls; lowered: more frames and syncs."""
 
     proposal_bytes: int = 1_500_000
     """The largest proposal. Raised: one write holds up all others for longer. Must stay
@@ -56,6 +57,8 @@ class RaftSettings:
     snapshot_entries: int = 10_000
     """Applied entries between two snapshots. Raised: more memory and a longer start;
     lowered: the whole state is written more often."""
+    snapshot_log_bytes: int = 256 << 20
+    """The same in bytes, for large entries: 10,000 of the largest are 15 GB."""
     snapshot_keep: int = 500
     """Entries kept behind a snapshot, so that a follower that was away shortly needs no
     snapshot. Raised: more memory."""

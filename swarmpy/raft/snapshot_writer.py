@@ -41,13 +41,17 @@ class SnapshotWriter:
         self._received: tuple[str, Snapshot] | None = None
         self._tried_index = store.index
         """Where the last own snapshot was taken, written or not."""
+        self._tried_bytes = 0
+        """How much the log had been given by then."""
 
     def take_if_due(self) -> None:
         """Let `run` take a snapshot when enough was applied since the last."""
-        applied = self._member.core.applied_index
-        since = max(self._tried_index, self._store.index)
-        if not self._own_is_due and applied - since >= self._settings.snapshot_entries:
-            self._tried_index = applied
+        applied, added_bytes = self._member.core.applied_index, self._member.log.added_bytes
+        entries = applied - max(self._tried_index, self._store.index)
+        are_large = added_bytes - self._tried_bytes >= self._settings.snapshot_log_bytes
+        enough = 1 if are_large else self._settings.snapshot_entries
+        if entries >= enough and not self._own_is_due:
+            self._tried_index, self._tried_bytes = applied, added_bytes
             self._own_is_due = True
             self._work.set()
 

@@ -11,9 +11,9 @@ from typing import Any
 from swarmpy.pb.raft_pb2 import (
     RaftAppend,
     RaftAppendReply,
-    RaftEntry,
     RaftFrame,
     RaftPreVoteReply,
+    RaftRun,
     RaftVoteReply,
     RaftVoteRequest,
 )
@@ -117,9 +117,11 @@ class Lone:
         self, prev: tuple[int, int], entries: range, term: int, commit_index: int = 0
     ) -> None:
         """Hear entries that a, the leader, sends."""
-        sent = [RaftEntry(index=i, term=term, command=b"\x00%d" % i) for i in entries]
+        sent = RaftRun(
+            first_index=prev[0] + 1, term=term, commands=[b"\x00%d" % i for i in entries]
+        )
         append = RaftAppend(
-            prev_index=prev[0], prev_term=prev[1], commit_index=commit_index, entries=sent
+            prev_index=prev[0], prev_term=prev[1], commit_index=commit_index, runs=[sent]
         )
         await self.hear("a", term, append=append)
 

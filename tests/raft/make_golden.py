@@ -1,7 +1,8 @@
 """Makes the files in tests/raft/golden: `python -m tests.raft.make_golden [directory]`.
 
 They hold one history in every format version that must be readable. Version 1 is written here,
-for nothing else writes it any more; version 2 by the code itself, with a fixed key and salts.
+for nothing else writes it any more; version 3 by the code itself, with a fixed key and salts.
+Version 2 is as the code of its time wrote it.
 Files of a version that was released are never made anew: a difference is a broken format.
 """
 
@@ -98,7 +99,7 @@ def version_1() -> dict[str, bytes]:
     }
 
 
-def write_version_2(directory: Path) -> None:
+def write_version_3(directory: Path) -> None:
     sealing = golden_sealing()
     log = RaftLog(Segments(LocalDisk(), directory / "log", 400, sealing))
     log.recover()
@@ -120,12 +121,12 @@ def write_version_2(directory: Path) -> None:
 
 
 def make(directory: Path) -> None:
-    """Write all versions into a new directory."""
+    """Write versions 1 and 3 into a new directory."""
     for name, data in version_1().items():
         path = directory / "version-1" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
-    write_version_2(directory / "version-2")
+    write_version_3(directory / "version-3")
 
 
 if __name__ == "__main__":

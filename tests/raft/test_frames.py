@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.pb.raft_pb2 import RaftAppend, RaftEntry, RaftFrame
+from swarmpy.pb.raft_pb2 import RaftAppend, RaftFrame, RaftRun
 from swarmpy.raft.append import Append
 from swarmpy.raft.commands import Voter, membership
 from swarmpy.raft.commit import quorum_index, quorum_size
@@ -28,23 +28,23 @@ def test_an_append_arrives_as_it_was_sent() -> None:
 
 
 @pytest.mark.parametrize(
-    "entries",
+    "runs",
     [
-        [RaftEntry(index=6, term=2, command=b"\x00")],
-        [RaftEntry(index=5, term=1, command=b"\x00")],
-        [RaftEntry(index=5, term=9, command=b"\x00")],
-        [RaftEntry(index=5, term=2, command=b"")],
-        [RaftEntry(index=5, term=2, command=b"\x07")],
-        [RaftEntry(index=5, term=2, command=b"\x02\xff\xff")],
+        [RaftRun(first_index=6, term=2, commands=[b"\x00"])],
+        [RaftRun(first_index=5, term=1, commands=[b"\x00"])],
+        [RaftRun(first_index=5, term=9, commands=[b"\x00"])],
+        [RaftRun(first_index=5, term=2, commands=[b""])],
+        [RaftRun(first_index=5, term=2, commands=[b"\x07"])],
+        [RaftRun(first_index=5, term=2, commands=[b"\x02\xff\xff"])],
         [
-            RaftEntry(index=5, term=2, command=b"\x00"),
-            RaftEntry(index=5, term=2, command=b"\x00"),
+            RaftRun(first_index=5, term=2, commands=[b"\x00"]),
+            RaftRun(first_index=5, term=2, commands=[b"\x00"]),
         ],
     ],
     ids=["gap", "old term", "future term", "empty", "unknown", "bad members", "repeated"],
 )
-def test_an_append_that_cannot_be_is_dropped(entries: list[RaftEntry]) -> None:
-    append = RaftAppend(prev_index=4, prev_term=2, entries=entries)
+def test_an_append_that_cannot_be_is_dropped(runs: list[RaftRun]) -> None:
+    append = RaftAppend(prev_index=4, prev_term=2, runs=runs)
     assert parse(RaftFrame(term=3, append=append).SerializeToString()) is None
 
 

@@ -16,7 +16,7 @@ from swarmpy.raft.snapshot_file import Snapshot
 from swarmpy.raft.snapshots import SnapshotStore
 from tests.raft.make_golden import ENTRIES, GOLDEN, MEMBERS, STATE, golden_sealing, make
 
-VERSIONS = ["version-1", "version-2"]
+VERSIONS = ["version-1", "version-2", "version-3"]
 
 
 def contents(directory: Path) -> dict[str, bytes]:
@@ -37,7 +37,8 @@ def directory(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
 
 def test_golden_files_are_what_make_golden_makes(tmp_path: Path) -> None:
     make(tmp_path)
-    assert contents(tmp_path) == contents(GOLDEN)
+    for version in ("version-1", "version-3"):
+        assert contents(tmp_path / version) == contents(GOLDEN / version)
 
 
 def test_a_golden_log_is_read_to_the_letter(directory: Path) -> None:

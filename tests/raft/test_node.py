@@ -12,8 +12,10 @@ from swarmpy.raft.append import Append
 from swarmpy.raft.frames import encode_append
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.seams import Leadership
-from tests.raft.cluster import Cluster, Manager, simulate
+from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
 from tests.raft.lone import Lone, alone
+
+LINGERING = RaftSettings(linger_s=0.03)
 
 
 async def write(manager: Manager, prefix: str, count: int) -> list[str]:
@@ -394,3 +396,51 @@ def test_one_seed_always_gives_the_same_run() -> None:
     for seed in (7, 7, 8):
         simulate(scenario, seed=seed)
     assert runs[0] == runs[1] != runs[2]
+
+
+def test_under_load_the_quicker_follower_is_counted_on_and_the_other_has_all_soon() -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("abc")
+        leader = await cluster.leader()
+        followers = [one for one in cluster.managers.values() if one is not leader]
+        for quick, slow in (followers, followers[::-1]):
+            quick.disk.sync_s, slow.disk.sync_s = 0.001, 1.0
+            await asyncio.sleep(2)
+            behind = []
+            for _ in range(50):
+                async with asyncio.timeout(0.01):
+                    await leader.node.propose(b"word")
+                behind.append(len(quick.machine.words) - len(slow.machine.words))
+            assert max(behind) > 3, "it is sent several at once"
+            await asyncio.sleep(2 * LINGERING.linger_s + 0.01)
+            assert slow.machine.words == quick.machine.words == leader.machine.words
+
+    simulate(scenario, settings=LINGERING)
+
+
+@pytest.mark.parametrize("silent", [0, 1])
+def test_a_follower_that_falls_silent_holds_up_one_commit_for_a_moment(silent: int) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("abc")
+        leader = await cluster.leader()
+        for _ in range(20):
+            await leader.node.propose(b"before")
+        cluster.cut_off([name for name in "abc" if name != leader.name][silent])
+        async with asyncio.timeout(2 * LINGERING.linger_s + 0.01):
+            await leader.node.propose(b"meanwhile")
+        async with asyncio.timeout(0.01):
+            await leader.node.propose(b"after")
+
+    simulate(scenario, settings=LINGERING)
+
+
+def test_few_large_entries_lead_to_a_snapshot_as_many_small_ones_do() -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("a")
+        leader = await cluster.leader()
+        for snapshots in (0, 0, 1):
+            await leader.node.propose(b"x" * 4000)
+            await asyncio.sleep(1)
+            assert len(leader.disk.list_dir(DIRECTORY / "snapshots")) == snapshots
+
+    simulate(scenario, settings=RaftSettings(snapshot_log_bytes=10_000))
