@@ -269,7 +269,7 @@ class Decision:
 
 IN_ORDER = Decision()
 
-ACTIONS_AT_ONCE = 500
+ACTIONS_AT_ONCE = 1000
 """About what one decision asks for at most, so that it holds up nothing else."""
 
 

@@ -10,7 +10,7 @@ naming a digest of the data: from a digest, short secrets could be guessed.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from swarmpy.core.pod import all_containers
 from swarmpy.pb.objects_pb2 import Config, Secret
@@ -49,12 +49,21 @@ def newest_of(rows: Iterable[R]) -> R | None:
     return max(rows, key=number_of, default=None)
 
 
-def next_number(family: str, rows: Iterable[File], is_taken: Callable[[str], bool]) -> int:
-    """Return the number of the version after `rows`, whose stored name nothing has."""
-    number = max((number_of(row) for row in rows), default=0) + 1
+def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool]) -> int:
+    """Return the number of the version after `newest`, whose stored name nothing has."""
+    number = 1 if newest is None else number_of(newest) + 1
     while is_taken(f"{family}.{number}"):
         number += 1
     return number
+
+
+def new_version(row_type: type[R], row_id: str, spec: Any, number: int, stack_id: str = "") -> R:
+    """Return the row of a version of what `spec` names."""
+    row = row_type(id=row_id, stack_id=stack_id, number=number)
+    stored = row.spec
+    stored.CopyFrom(spec)
+    stored.name = f"{spec.name}.{number}"
+    return row
 
 
 # --- contents

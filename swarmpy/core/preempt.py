@@ -101,14 +101,10 @@ class _Board:
                     return
                 continue
             self._take(task, found)
-            steps = [
-                Evict(victim.id, f"makes room for {task.service_name}", at_once=True)
-                for victim in found.victims
-            ]
             if task.nominated_node_id != found.node_id:
-                yield (Nominate(task.id, found.node_id), *steps)
-            elif steps:
-                yield tuple(steps)
+                yield (Nominate(task.id, found.node_id),)
+            for victim in found.victims:
+                yield (Evict(victim.id, f"makes room for {task.service_name}", at_once=True),)
 
     def _best(self, task: Task) -> _Cost | None:
         need = Need.of(task).among(self._domains, self._tallies.values())

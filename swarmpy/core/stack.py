@@ -17,7 +17,7 @@ from swarmpy.core.file_versions import File, family_of
 from swarmpy.core.references import Names, files_of, networks_of, resolve_references
 from swarmpy.core.spec_diff import differences
 from swarmpy.core.stack_cron_jobs import plan_cron_jobs
-from swarmpy.core.stack_files import FilePlan, plan_configs, plan_secrets
+from swarmpy.core.stack_files import FilePlan, plan_files
 from swarmpy.core.stack_networks import plan_networks, refuse_if_used
 from swarmpy.core.stack_rules import Rule, RulePlan, plan_rules
 from swarmpy.core.stack_services import files_of_tasks, plan_services, refuse_unknown_dependencies
@@ -121,8 +121,8 @@ def plan(
         InvalidInput: a service's mode would change.
     """
     goes = partial(partial, leaves)
-    configs = plan_configs(spec.configs, present.configs, stack_id, new_id, goes("config"))
-    secrets = plan_secrets(spec.secrets, present.secrets, stack_id, new_id, goes("secret"))
+    configs = plan_files(Config, spec.configs, present.configs, stack_id, new_id, goes("config"))
+    secrets = plan_files(Secret, spec.secrets, present.secrets, stack_id, new_id, goes("secret"))
     networks = plan_networks(
         spec.networks, present.networks, present.nodes, stack_id, new_id, goes("network")
     )
@@ -233,7 +233,7 @@ def _changes(
     kind: str, actions: Mapping[str, str], fields: Mapping[str, Sequence[FieldChange]] = NO_FIELDS
 ) -> Iterator[StackChange]:
     for name, action in actions.items():
-        yield StackChange(kind=kind, name=name, action=action, fields=fields.get(name, ()))
+        yield StackChange(kind=kind, name=name, action=action, fields=fields.get(name))
 
 
 def _fields(

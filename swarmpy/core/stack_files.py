@@ -6,13 +6,12 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from swarmpy.core.file_versions import family_of, newest_of, next_number, same_content
+from swarmpy.core.file_versions import family_of, new_version, newest_of, next_number, same_content
 from swarmpy.errors import AlreadyExists
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
 R = TypeVar("R", Config, Secret)
-S = TypeVar("S", ConfigSpec, SecretSpec)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,75 +27,42 @@ class FilePlan(Generic[R]):
     """Revisions that the manifest no longer means; some may still be referred to."""
 
 
-def plan_configs(
-    wanted: Iterable[ConfigSpec],
-    present: Sequence[Config],
+def plan_files(
+    row_type: type[R],
+    wanted: Iterable[ConfigSpec | SecretSpec],
+    present: Sequence[R],
     stack_id: str,
     new_id: Callable[[], str],
     leaves: Callable[[str], bool],
-) -> FilePlan[Config]:
+) -> FilePlan[R]:
     """Return which revisions to make and which are no longer meant; all of a name that is not
     wanted are so if it `leaves`.
 
     Raises:
         AlreadyExists: something outside the stack has one of the names.
     """
-
-    def make(spec: ConfigSpec, number: int) -> Config:
-        row = Config(id=new_id(), stack_id=stack_id, number=number)
-        row.spec.CopyFrom(spec)
-        row.spec.name = f"{spec.name}.{number}"
-        return row
-
-    return _plan("config", list(wanted), present, stack_id, make, leaves)
-
-
-def plan_secrets(
-    wanted: Iterable[SecretSpec],
-    present: Sequence[Secret],
-    stack_id: str,
-    new_id: Callable[[], str],
-    leaves: Callable[[str], bool],
-) -> FilePlan[Secret]:
-    """Do for secrets what `plan_configs` does for configs."""
-
-    def make(spec: SecretSpec, number: int) -> Secret:
-        row = Secret(id=new_id(), stack_id=stack_id, number=number)
-        row.spec.CopyFrom(spec)
-        row.spec.name = f"{spec.name}.{number}"
-        return row
-
-    return _plan("secret", list(wanted), present, stack_id, make, leaves)
-
-
-def _plan(
-    kind: str,
-    wanted: Sequence[S],
-    present: Sequence[R],
-    stack_id: str,
-    make: Callable[[S, int], R],
-    leaves: Callable[[str], bool],
-) -> FilePlan[R]:
-    names = {row.spec.name: row for row in present}
-    foreign = {family_of(row): row for row in present if row.stack_id != stack_id}
+    names = {row.spec.name for row in present}
+    foreign: set[str] = set()
     revisions: dict[str, list[R]] = {}
     for row in present:
         if row.stack_id == stack_id:
             revisions.setdefault(family_of(row), []).append(row)
+        else:
+            foreign.update((row.spec.name, family_of(row)))
     ids: dict[str, str] = {}
     create: list[R] = []
     actions: dict[str, str] = {}
     for spec in wanted:
         name = spec.name
-        _refuse_foreign(kind, name, names.get(name) or foreign.get(name), stack_id)
-        before = revisions.get(name, [])
-        newest = newest_of(before)
+        if name in foreign:
+            raise _of_others(row_type.__name__.lower(), name)
+        newest = newest_of(revisions[name]) if name in revisions else None
         if newest is not None and same_content(newest.spec, spec):
             ids[name], actions[name] = newest.id, "unchanged"
             continue
-        row = make(spec, next_number(name, before, names.__contains__))
-        create.append(row)
-        ids[name], actions[name] = row.id, "updated" if before else "created"
+        ids[name], actions[name] = new_id(), "created" if newest is None else "updated"
+        number = next_number(name, newest, names.__contains__)
+        create.append(new_version(row_type, ids[name], spec, number, stack_id))
     meant = set(ids.values())
     unwanted = [
         row
@@ -108,9 +74,8 @@ def _plan(
     return FilePlan(ids, tuple(create), actions, tuple(unwanted))
 
 
-def _refuse_foreign(kind: str, name: str, row: Config | Secret | None, stack_id: str) -> None:
-    if row is not None and row.stack_id != stack_id:
-        raise AlreadyExists(
-            f"a {kind} named {name!r} exists already, and not in this stack",
-            remedy=f"name it otherwise in the stack, or remove it: swarmpy {kind} rm {name}",
-        )
+def _of_others(kind: str, name: str) -> AlreadyExists:
+    return AlreadyExists(
+        f"a {kind} named {name!r} exists already, and not in this stack",
+        remedy=f"name it otherwise in the stack, or remove it: swarmpy {kind} rm {name}",
+    )

@@ -33,7 +33,8 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, PortConfig
 
-STACK_MAX_BYTES = 6_000_000
+STACK_MAX_BYTES = 4_000_000
+"""Within what one call may carry."""
 
 
 def validate_service(spec: ServiceSpec) -> None:

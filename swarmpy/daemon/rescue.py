@@ -26,7 +26,6 @@ from swarmpy.manager.removal import remember_removed
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
-from swarmpy.pb.transaction_pb2 import Transaction
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     NODE_ROLE_MANAGER,
@@ -65,7 +64,7 @@ def _go_on_alone(manager: ManagerAtRest) -> list[str]:
     lost = sorted(set(members) - {node_id})
     tx = Editor(store.view)
     _forget(tx, lost)
-    entry = _transaction(tx).SerializeToString(deterministic=True)
+    entry = _entry(tx)
     manager.offline.go_on_alone(node_id, address, entry)
     return lost
 
@@ -117,7 +116,7 @@ def _begun_by(settings: Settings, node_id: str, store: Store, content: BackupCon
                 kept.status.message = "not heard of since the swarm was restored"
     tx.nodes.create(_this_node(settings, node_id))
     index = content.index + 1
-    store.apply(index, _transaction(tx).SerializeToString(deterministic=True))
+    store.apply(index, _entry(tx))
     members = {node_id: Voter(settings.raft_address)}
     return Snapshot(index, content.term + 1, members, store.as_bytes())
 
@@ -145,6 +144,6 @@ def _forget(tx: Editor, node_ids: Iterable[str]) -> None:
             remember_removed(cluster, node_id)
 
 
-def _transaction(tx: Editor) -> Transaction:
+def _entry(tx: Editor) -> bytes:
     ids = IdSource(random.SystemRandom())
-    return tx.transaction(ids.new_id(), int(SystemClock().now() * 1000))
+    return tx.entry(ids.new_id(), int(SystemClock().now() * 1000))

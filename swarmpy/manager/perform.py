@@ -53,7 +53,7 @@ R = TypeVar("R", Task, Service, Event)
 
 
 def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -> None:
-    """Write every action into `tx`."""
+    """Write every action into `tx`; the rows that they bring are its own from then on."""
     for action in actions:
         match action:
             case AssignTask():
@@ -112,10 +112,8 @@ def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) ->
 
 
 def _with_id(row: R, ids: IdSource) -> R:
-    copy = type(row)()
-    copy.CopyFrom(row)
-    copy.id = ids.new_id()
-    return copy
+    row.id = ids.new_id()
+    return row
 
 
 def _note_schedule(tx: Editor, action: NoteSchedule) -> None:
@@ -210,11 +208,13 @@ def _edit_task(
             case AllocateTask(_, addresses, home):
                 del task.addresses[:]
                 task.addresses.extend(addresses)
+                tx.reserve(sum(one.ByteSize() for one in addresses))
                 home.ask_in(task)
                 task.pending_reason = ""
                 _observe(task, TASK_STATE_PENDING, now_ms)
             case SetPendingReason(_, reason):
                 task.pending_reason = reason
+                tx.reserve(len(reason))
             case Evict(_, reason, at_once):
                 task.eviction.CopyFrom(Eviction(reason=reason, at_once=at_once))
             case Nominate(_, node_id):

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
 from swarmpy.store.editor import Editor
-from swarmpy.store.places import Place
+from swarmpy.store.places import Places
 from swarmpy.store.store import Store
+from swarmpy.store.view import NotedView
 
 T = TypeVar("T")
 
@@ -18,7 +19,7 @@ T = TypeVar("T")
 class UnderWay:
     """A write that was proposed, and where it changes the store."""
 
-    places: frozenset[Place]
+    places: Sequence[Places]
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -45,18 +46,18 @@ class Writes:
     async def _decide(self, store: Store, decide: Callable[[Editor], T]) -> tuple[Editor, T]:
         """Decide anew until nothing that was read is about to change; so it is with a refusal."""
         while True:
-            reads: set[Place] = set()
-            tx = Editor(store.view.noting(reads))
+            view = NotedView(store.view)
+            tx = Editor(view)
             try:
                 result = decide(tx)
             except Exception:
-                if not self._changing(reads):
+                if not self._changing(view):
                     raise
             else:
-                if not self._changing(reads):
+                if not self._changing(view):
                     return tx, result
-            for write in self._changing(reads):
+            for write in self._changing(view):
                 await write.ended.wait()
 
-    def _changing(self, reads: set[Place]) -> list[UnderWay]:
-        return [write for write in self._under_way if not write.places.isdisjoint(reads)]
+    def _changing(self, view: NotedView) -> list[UnderWay]:
+        return [write for write in self._under_way if view.was_read_at(write.places)]

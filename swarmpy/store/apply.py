@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from itertools import groupby
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import groupby, repeat
 from operator import attrgetter, methodcaller
-from typing import Any
+from typing import Any, NamedTuple
 
 from swarmpy.pb.transaction_pb2 import RowVersion, Transaction
+from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_FIELD
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -15,41 +17,64 @@ from swarmpy.store.watch import RowChange
 EVENTS_KEPT = 1000
 """Rows of the events table; the oldest go first."""
 
+_ID = attrgetter("id")
+_as_change = partial(tuple.__new__, RowChange)
+"""Takes a third of the time of `RowChange._make`."""
 
-def changes_of(view: View, transaction: Transaction) -> list[RowChange] | RowVersion:
-    """Return what a transaction asks for, each change beside the row as it is; or the first row
-    that is no longer what the transaction was decided on.
+
+class Run(NamedTuple):
+    """Rows of one table that follow each other in a transaction: all are put, or all removed."""
+
+    table: Table[Any]
+    rows: dict[str, Any]
+    """By id; of one that is removed, its `RowVersion`."""
+    before: list[Any]
+    """Each as it is stored, or None."""
+    removes: bool
+
+
+def runs_of(view: View, transaction: Transaction) -> list[Run] | RowVersion:
+    """Return what a transaction asks for; or the first row that is no longer what the transaction
+    was decided on.
     """
     for check in transaction.checks:
         if _version(view.table(check.table).find(check.id)) != check.version:
             return check
-    changes: list[RowChange] = []
-    for field, run in groupby(transaction.changes, methodcaller("WhichOneof", "change")):
-        table = view.table(BY_FIELD[field].name) if field in BY_FIELD else None
-        for row in map(attrgetter(field), run):
-            of, new = (view.table(row.table), None) if table is None else (table, row)
-            row_id = row.id
-            old = of.find(row_id)
-            if _version(old) != row.version:
-                return RowVersion(table=of.schema.name, id=row_id, version=row.version)
-            changes.append(RowChange(of.schema.name, row_id, old, new))
-    return changes
+    runs = []
+    for name, named, removes in _grouped(transaction):
+        table, rows = view.table(name), dict(zip(map(_ID, named), named, strict=True))
+        before = list(map(table.find, rows))
+        for row, old in zip(rows.values(), before, strict=True):
+            if row.version != _version(old):
+                return RowVersion(table=name, id=row.id, version=row.version)
+        runs.append(Run(table, rows, before, removes))
+    return runs
 
 
-def perform(
-    view: View, index: int, now_ms: int, changes: Sequence[RowChange]
-) -> tuple[RowChange, ...]:
+def _grouped(transaction: Transaction) -> Iterator[tuple[str, list[Any], bool]]:
+    for field, changes in groupby(transaction.changes[:], methodcaller("WhichOneof", "change")):
+        rows = map(attrgetter(field), changes)
+        if field in BY_FIELD:
+            yield BY_FIELD[field].name, list(rows), False
+        else:
+            for name, removed in groupby(rows, attrgetter("table")):
+                yield name, list(removed), True
+
+
+def perform(view: View, index: int, now_ms: int, runs: Iterable[Run]) -> tuple[RowChange, ...]:
     """Make the changes, which must not be stale; return them, and what else that led to."""
-    for name, run in groupby(changes, attrgetter("table")):
-        table = view.table(name)
-        for _, row_id, old, row in run:
-            if row is None:
-                table.drop(row_id)
-                continue
+    changes: list[RowChange] = []
+    for table, rows, before, removes in runs:
+        name = table.schema.name
+        if removes:
+            changes += [RowChange(name, row_id, table.drop(row_id), None) for row_id in rows]
+            continue
+        for row, old in zip(rows.values(), before, strict=True):
             row.version = index
             row.updated_at_ms = now_ms
             row.created_at_ms = now_ms if old is None else old.created_at_ms
-            table.put(row_id, row)
+        table.put_all(rows)
+        changes += map(_as_change, zip(repeat(name), rows, before, rows.values()))
     return (*changes, *_forget_old_events(view))
 
 

@@ -2,41 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, Generic, TypeVar
 
 from swarmpy.errors import NotFound
-from swarmpy.pb.objects_pb2 import (
-    Account,
-    Certificate,
-    Cluster,
-    Config,
-    CronJob,
-    Event,
-    JoinToken,
-    LoadBalancer,
-    Network,
-    NetworkPolicy,
-    Node,
-    RegistryCredential,
-    Revision,
-    Role,
-    RoleBinding,
-    Route,
-    Secret,
-    Service,
-    Stack,
-    StackRevision,
-    Task,
-    Volume,
-)
 from swarmpy.pb.transaction_pb2 import RowVersion, Transaction
-from swarmpy.store.places import Place, places_of
+from swarmpy.store.places import Places
 from swarmpy.store.table import Table
+from swarmpy.store.tables import Row
 from swarmpy.store.view import View
+from swarmpy.store.wire import change_bytes
 
-M = TypeVar("M")
+M = TypeVar("M", bound=Row)
 
 FULL_BYTES = 500_000
 """A third of what the log takes as one entry: the last step, and what edits add, must fit too."""
@@ -57,11 +37,14 @@ class TableEditor(Generic[M]):
     def __init__(self, table: Table[M], draft: Draft) -> None:
         self._table = table
         self._draft = draft
-        self._before: dict[str, bytes] = {}
-        """The rows that are edited, as they are stored."""
+        self._before: dict[str, Any] = {}
+        """The rows that are edited or removed, as they are stored."""
         self._changed: dict[str, Any] = {}
-        self._removed: dict[str, int] = {}
-        """The version that each row to be removed was seen at."""
+        """What rows are to be; None for those that are removed."""
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self._changed)
 
     def find(self, row_id: str) -> M | None:
         """Return the row as this transaction leaves it, or None."""
@@ -71,13 +54,13 @@ class TableEditor(Generic[M]):
 
     def create(self, row: M) -> M:
         """Add a new row, with its id filled in, and return it: it is the transaction's now."""
-        row_id: str = row.id  # type: ignore[attr-defined]
+        row_id = row.id
         assert row_id, "a row needs an id before it is created"
-        assert row.version == 0, f"{self._table.kind} {row_id} is not new"  # type: ignore[attr-defined]
+        assert row.version == 0, f"{self._table.kind} {row_id} is not new"
         there = row_id in self._changed or row_id in self._table
         assert not there, f"{self._table.kind} {row_id} exists"
         self._changed[row_id] = row
-        self._draft.size_bytes += len(_as_bytes(row))
+        self._draft.size_bytes += row.ByteSize()
         return row
 
     def edit(self, row_id: str) -> AbstractContextManager[M]:
@@ -87,44 +70,42 @@ class TableEditor(Generic[M]):
             NotFound: nothing has this id, or no more in this transaction.
         """
         if row_id not in self._changed:
-            before = self._before[row_id] = _as_bytes(self._table.get(row_id))
-            self._changed[row_id] = self._table.schema.row.FromString(before)
-            self._draft.size_bytes += len(before)
+            before = self._before[row_id] = self._table.get(row_id)
+            data = before.SerializeToString()
+            self._changed[row_id] = before.FromString(data)
+            self._draft.size_bytes += len(data)
         return nullcontext(self._present(row_id))
 
     def delete(self, row_id: str) -> None:
         """Remove a row. Raises NotFound when it is not there."""
-        row: Any = self._present(row_id)
+        row = self._present(row_id)
         if row.version:
             self._changed[row_id] = None
-            self._removed[row_id] = row.version
+            self._before.setdefault(row_id, row)
         else:
             del self._changed[row_id]
 
     def check(self, row_id: str) -> None:
         """Drop the transaction if this row changes, appears or goes before it is applied."""
-        row: Any = self._table.find(row_id)
+        row = self._table.find(row_id)
         self._draft.checks[self._table.schema.name, row_id] = 0 if row is None else row.version
 
-    def add_to(self, transaction: Transaction) -> None:
-        """Add what was asked for; a row edited to what it was adds nothing."""
-        schema, add = self._table.schema, transaction.changes.add
+    def changes(self) -> Iterator[bytes]:
+        """Yield what was asked for as parts of a transaction; a row edited in vain is none."""
+        schema, number = self._table.schema, Transaction.CHANGES_FIELD_NUMBER
         for row_id, row in self._changed.items():
             if row is None:
-                removed = add().removed
-                removed.table, removed.id = schema.name, row_id
-                removed.version = self._removed[row_id]
-            elif not row.version or _as_bytes(row) != self._before[row_id]:
-                getattr(add(), schema.field).CopyFrom(row)
+                seen = RowVersion(
+                    table=schema.name, id=row_id, version=self._before[row_id].version
+                )
+                yield change_bytes(number, "removed", seen)
+            elif row_id not in self._before or row != self._before[row_id]:
+                yield change_bytes(number, schema.field, row)
 
-    def places(self) -> set[Place]:
+    def places(self) -> Places:
         """Return where readers of the table find what this transaction changes."""
-        if not self._changed:
-            return set()
-        changed = self._changed.items()
-        old = [self._table.find(key) for key, row in changed if row is None or row.version]
-        rows = [row for row in (*old, *self._changed.values()) if row is not None]
-        return places_of(self._table.schema, self._changed, rows)
+        rows = [*self._before.values(), *filter(None, self._changed.values())]
+        return Places(self._table.schema, self._changed, rows)
 
     def _present(self, row_id: str) -> M:
         """Return the row as `find` does. Raises NotFound instead of None."""
@@ -140,30 +121,28 @@ class Editor:
     def __init__(self, view: View) -> None:
         self.view = view
         self._draft = Draft()
-        self.clusters = TableEditor[Cluster](view.clusters, self._draft)
-        self.nodes = TableEditor[Node](view.nodes, self._draft)
-        self.services = TableEditor[Service](view.services, self._draft)
-        self.revisions = TableEditor[Revision](view.revisions, self._draft)
-        self.cron_jobs = TableEditor[CronJob](view.cron_jobs, self._draft)
-        self.tasks = TableEditor[Task](view.tasks, self._draft)
-        self.networks = TableEditor[Network](view.networks, self._draft)
-        self.load_balancers = TableEditor[LoadBalancer](view.load_balancers, self._draft)
-        self.routes = TableEditor[Route](view.routes, self._draft)
-        self.network_policies = TableEditor[NetworkPolicy](view.network_policies, self._draft)
-        self.accounts = TableEditor[Account](view.accounts, self._draft)
-        self.roles = TableEditor[Role](view.roles, self._draft)
-        self.role_bindings = TableEditor[RoleBinding](view.role_bindings, self._draft)
-        self.certificates = TableEditor[Certificate](view.certificates, self._draft)
-        self.configs = TableEditor[Config](view.configs, self._draft)
-        self.secrets = TableEditor[Secret](view.secrets, self._draft)
-        self.volumes = TableEditor[Volume](view.volumes, self._draft)
-        self.stacks = TableEditor[Stack](view.stacks, self._draft)
-        self.stack_revisions = TableEditor[StackRevision](view.stack_revisions, self._draft)
-        self.registry_credentials = TableEditor[RegistryCredential](
-            view.registry_credentials, self._draft
-        )
-        self.join_tokens = TableEditor[JoinToken](view.join_tokens, self._draft)
-        self.events = TableEditor[Event](view.events, self._draft)
+        self.clusters = TableEditor(view.clusters, self._draft)
+        self.nodes = TableEditor(view.nodes, self._draft)
+        self.services = TableEditor(view.services, self._draft)
+        self.revisions = TableEditor(view.revisions, self._draft)
+        self.cron_jobs = TableEditor(view.cron_jobs, self._draft)
+        self.tasks = TableEditor(view.tasks, self._draft)
+        self.networks = TableEditor(view.networks, self._draft)
+        self.load_balancers = TableEditor(view.load_balancers, self._draft)
+        self.routes = TableEditor(view.routes, self._draft)
+        self.network_policies = TableEditor(view.network_policies, self._draft)
+        self.accounts = TableEditor(view.accounts, self._draft)
+        self.roles = TableEditor(view.roles, self._draft)
+        self.role_bindings = TableEditor(view.role_bindings, self._draft)
+        self.certificates = TableEditor(view.certificates, self._draft)
+        self.configs = TableEditor(view.configs, self._draft)
+        self.secrets = TableEditor(view.secrets, self._draft)
+        self.volumes = TableEditor(view.volumes, self._draft)
+        self.stacks = TableEditor(view.stacks, self._draft)
+        self.stack_revisions = TableEditor(view.stack_revisions, self._draft)
+        self.registry_credentials = TableEditor(view.registry_credentials, self._draft)
+        self.join_tokens = TableEditor(view.join_tokens, self._draft)
+        self.events = TableEditor(view.events, self._draft)
 
     @property
     def is_full(self) -> bool:
@@ -180,8 +159,8 @@ class Editor:
         assert isinstance(editor, TableEditor), name
         return editor
 
-    def transaction(self, transaction_id: str, now_ms: int) -> Transaction:
-        """Return what was collected so far."""
+    def entry(self, transaction_id: str, now_ms: int) -> bytes:
+        """Return what was collected so far, as a `Transaction`; b"" when it changes nothing."""
         transaction = Transaction(
             id=transaction_id,
             proposed_at_ms=now_ms,
@@ -190,18 +169,13 @@ class Editor:
                 for (table, row_id), version in self._draft.checks.items()
             ],
         )
-        for editor in self._tables():
-            editor.add_to(transaction)
-        return transaction
+        changes = b"".join(chain.from_iterable(editor.changes() for editor in self._changed()))
+        return changes and transaction.SerializeToString() + changes
 
-    def places(self) -> frozenset[Place]:
+    def places(self) -> list[Places]:
         """Return where readers find what was collected so far."""
-        return frozenset().union(*(editor.places() for editor in self._tables()))
+        return [editor.places() for editor in self._changed()]
 
-    def _tables(self) -> list[TableEditor[Any]]:
-        return [editor for editor in vars(self).values() if isinstance(editor, TableEditor)]
-
-
-def _as_bytes(row: Any) -> bytes:
-    """Return what rows are copied, weighed and compared by."""
-    return row.SerializeToString(deterministic=True)  # type: ignore[no-any-return]
+    def _changed(self) -> list[TableEditor[Any]]:
+        parts = vars(self).values()
+        return [part for part in parts if isinstance(part, TableEditor) and part.has_changes]

@@ -5,59 +5,77 @@ Optimistic concurrency control with read and write sets: Kung and Robinson, 1981
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, TypeAlias, TypeVar
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
+from typing import Any, Final, TypeAlias, TypeVar
 
 from swarmpy.store.table import Table
 from swarmpy.store.tables import Schema
 
 M = TypeVar("M")
 
-Place: TypeAlias = tuple[str, ...]
-"""A table, a row of it by its id, or what an index of it has: (table, index, value)."""
+Reads: TypeAlias = defaultdict[str, set[str]]
+"""What was asked of one table: an index, or one of the following -> the values."""
+ID: Final = "id"
+ALL: Final = "all"
 
 
 class NotedTable(Table[M]):
-    """A table as it is; what is read of it is added to a set of places."""
+    """A table as it is, and what was read of it."""
 
-    def __init__(self, table: Table[M], reads: set[Place]) -> None:
+    def __init__(self, table: Table[M]) -> None:
         vars(self).update(vars(table))
-        self._reads = reads
-        self._all: Place = (table.schema.name,)
+        self.reads: Reads = defaultdict(set)
 
     def __iter__(self) -> Iterator[M]:
-        self._reads.add(self._all)
+        self.reads[ALL].add(ALL)
         return super().__iter__()
 
     def __len__(self) -> int:
-        self._reads.add(self._all)
+        self.reads[ALL].add(ALL)
         return super().__len__()
 
     def __contains__(self, row_id: object) -> bool:
-        self._reads.add((self.schema.name, str(row_id)))
+        self.reads[ID].add(str(row_id))
         return super().__contains__(row_id)
 
     def find(self, row_id: str) -> M | None:
-        self._reads.add((self.schema.name, row_id))
+        self.reads[ID].add(row_id)
         return super().find(row_id)
 
     def get(self, row_id: str) -> M:
-        self._reads.add((self.schema.name, row_id))
+        self.reads[ID].add(row_id)
         return super().get(row_id)
 
     def by(self, index: str, value: str) -> list[M]:
-        self._reads.add((self.schema.name, index, value))
+        self.reads[index].add(value)
         return super().by(index, value)
 
+    def among(self, index: str, values: Collection[str]) -> list[str]:
+        self.reads[index].update(values)
+        return super().among(index, values)
+
     def groups(self, index: str) -> Iterator[list[M]]:
-        self._reads.add(self._all)
+        self.reads[ALL].add(ALL)
         return super().groups(index)
 
 
-def places_of(schema: Schema, ids: Iterable[str], rows: Sequence[Any]) -> set[Place]:
-    """Return where readers of a table find the rows of these ids, in any of these versions."""
-    name = schema.name
-    places: set[Place] = {(name,), *[(name, row_id) for row_id in ids]}
-    for index, values_of in schema.indexes.items():
-        places.update([(name, index, value) for row in rows for value in values_of(row)])
-    return places
+class Places:
+    """Where readers of one table find what a transaction changes."""
+
+    def __init__(self, schema: Schema, ids: Collection[str], rows: Sequence[Any]) -> None:
+        """`rows` are those of the ids, as they are and as they are to be."""
+        self.schema = schema
+        self._rows = rows
+        self._values = {ALL: {ALL}, ID: set(ids)}
+
+    def meet(self, reads: Reads) -> bool:
+        """Say whether any of them was read."""
+        return any(not self._of(index).isdisjoint(values) for index, values in reads.items())
+
+    def _of(self, index: str) -> set[str]:
+        if index not in self._values:
+            values = map(self.schema.indexes[index], self._rows)
+            self._values[index] = set(chain.from_iterable(values))
+        return self._values[index]

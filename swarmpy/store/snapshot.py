@@ -10,11 +10,13 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from swarmpy.pb.transaction_pb2 import StoreSnapshot
-from swarmpy.store.tables import SCHEMAS, Schema, change_putting
+from swarmpy.store.tables import SCHEMAS, Schema
 from swarmpy.store.view import View
+from swarmpy.store.wire import change_bytes
 
 PIECE_ROWS: Final = 200
 """Rows that become bytes at once: a few milliseconds."""
+_ROWS: Final = StoreSnapshot.ROWS_FIELD_NUMBER
 
 
 def snapshot_of(view: View, index: int, recent_transaction_ids: Iterable[str]) -> Iterator[bytes]:
@@ -30,7 +32,7 @@ def _pieces(
     for schema, rows in tables:
         for start in range(0, len(rows), PIECE_ROWS):
             piece = rows[start : start + PIECE_ROWS]
-            yield _bytes(StoreSnapshot(rows=[change_putting(schema, row) for row in piece]))
+            yield b"".join(change_bytes(_ROWS, schema.field, row) for row in piece)
     yield _bytes(StoreSnapshot(recent_transaction_ids=recent_transaction_ids))
 
 

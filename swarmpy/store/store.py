@@ -15,7 +15,7 @@ from swarmpy.errors import Conflict
 from swarmpy.ids import IdSource
 from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot, Transaction
 from swarmpy.seams import Clock, Propose
-from swarmpy.store.apply import changes_of, perform
+from swarmpy.store.apply import perform, runs_of
 from swarmpy.store.editor import Editor
 from swarmpy.store.guard import WriteGuard
 from swarmpy.store.snapshot import snapshot_of
@@ -66,17 +66,17 @@ class Store:
 
     async def commit(self, editor: Editor) -> None:
         """Commit what an editor holds; raises as `update`."""
-        transaction = editor.transaction(self._ids.new_id(), int(self._clock.now() * 1000))
-        if not transaction.changes:
+        transaction_id = self._ids.new_id()
+        entry = editor.entry(transaction_id, int(self._clock.now() * 1000))
+        if not entry:
             return
         assert self._propose is not None, "store.connect() comes first"
-        self._waiting.add(transaction.id)
+        self._waiting.add(transaction_id)
         try:
-            await self._propose(transaction.SerializeToString(deterministic=True))
-            stale = self._dropped.pop(transaction.id, None)
+            await self._propose(entry)
         finally:
-            self._waiting.discard(transaction.id)
-            self._dropped.pop(transaction.id, None)
+            self._waiting.discard(transaction_id)
+            stale = self._dropped.pop(transaction_id, None)
         if stale is not None:
             raise Conflict(
                 f"{stale.table}/{stale.id} changed while this was being decided",
@@ -124,12 +124,12 @@ class Store:
         if transaction.id in self._recent:
             return
         self._remember(transaction.id)
-        changes = changes_of(self.view, transaction)
-        if isinstance(changes, RowVersion):
+        runs = runs_of(self.view, transaction)
+        if isinstance(runs, RowVersion):
             if transaction.id in self._waiting:
-                self._dropped[transaction.id] = changes
+                self._dropped[transaction.id] = runs
             return
-        changed = perform(self.view, index, transaction.proposed_at_ms, changes)
+        changed = perform(self.view, index, transaction.proposed_at_ms, runs)
         self._announce(Commit(index, changed))
 
     async def snapshot(self) -> Iterator[bytes]:
@@ -169,8 +169,7 @@ class Store:
                     self._guard.forget(change.table, change.id)
                 else:
                     self._guard.remember(change.table, change.new)
-        touched = {change.table for change in commit.changes}
         for watch in self._watches:
-            watch.push(commit, touched)
+            watch.push(commit)
         for observer in self.observers:
             observer(commit)

@@ -2,32 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Generic, TypeAlias, TypeVar
+from collections.abc import Collection, Iterator, Mapping
+from itertools import count
+from typing import Generic, TypeVar
 
 from swarmpy.errors import Ambiguous, NotFound
+from swarmpy.store.index import Index
 from swarmpy.store.tables import Schema
 
 M = TypeVar("M")
-Found: TypeAlias = dict[str, str | dict[str, None]]
-"""Value -> the id of the one row that has it, or the ids of all. Most names are one row's."""
 
 
 class Table(Generic[M]):
-    """Rows by id, in order of creation. Rows are shared: read them, never write to them."""
+    """Rows by id, in order of creation. Rows are shared: read them, never write to them.
+
+    An index is kept from when it is first asked: a manager that follows asks hardly any.
+    """
 
     def __init__(self, schema: Schema) -> None:
         self.schema = schema
         self._rows: dict[str, M] = {}
-        self._places: dict[str, int] = {}
-        self._next_place = 0
-        self._indexes: dict[str, Found] = {name: {} for name in schema.indexes}
-        self._filled = [(self._indexes[name], of) for name, of in schema.indexes.items()]
-        self._moving = [
-            (self._indexes[name], of)
-            for name, of in schema.indexes.items()
-            if name not in schema.lasting
-        ]
+        self._indexes: dict[str, Index] = {}
+        self._ages: dict[str, int] = {}
+        """What rows are sorted by that move within an index; empty until any were sorted."""
+        self._next_ages = count()
 
     @property
     def kind(self) -> str:
@@ -60,18 +58,20 @@ class Table(Generic[M]):
 
     def by(self, index: str, value: str) -> list[M]:
         """Return the rows found under `value`, in order of creation."""
-        found = self._indexes[index].get(value)
-        if found is None:
-            return []
-        if isinstance(found, str):
-            return [self._rows[found]]
-        return [self._rows[row_id] for row_id in sorted(found, key=self._places.__getitem__)]
+        ids = self._index(index).ids(value)
+        if len(ids) > 1 and index not in self.schema.lasting:
+            if not self._ages:
+                self._note_ages(self._rows)
+            ids = sorted(ids, key=self._ages.__getitem__)
+        return list(map(self._rows.__getitem__, ids)) if ids else []
+
+    def among(self, index: str, values: Collection[str]) -> list[str]:
+        """Return those of the values that a row is found under."""
+        return list(self._index(index).known(values))
 
     def groups(self, index: str) -> Iterator[list[M]]:
         """Yield the rows that are found under one value, for each value that several have."""
-        for value, found in self._indexes[index].items():
-            if not isinstance(found, str) and len(found) > 1:
-                yield self.by(index, value)
+        return (self.by(index, value) for value in self._index(index).shared())
 
     def resolve(self, reference: str) -> M:
         """Return the row that a person means: by id, by name, or by a prefix of one id.
@@ -83,7 +83,7 @@ class Table(Generic[M]):
         found = self.find(reference)
         if found is not None:
             return found
-        if "name" in self._indexes and (named := self.by("name", reference)):
+        if "name" in self.schema.indexes and (named := self.by("name", reference)):
             return named[0]
         ids = [str(row.id) for row in self]  # type: ignore[attr-defined]
         fits = [row_id for row_id in ids if reference and row_id.startswith(reference)]
@@ -97,46 +97,35 @@ class Table(Generic[M]):
         return self._rows[fits[0]]
 
     def put(self, row_id: str, row: M) -> None:
+        """Do for one row what `put_all` does."""
+        self.put_all({row_id: row})
+
+    def put_all(self, rows: Mapping[str, M]) -> None:
         """Insert or replace; a replaced row keeps its place. For `apply` only."""
-        old = self._rows.get(row_id)
-        self._rows[row_id] = row
-        if old is None:
-            self._places[row_id] = self._next_place
-            self._next_place += 1
-            for index, values_of in self._filled:
-                if values := values_of(row):
-                    _add(index, values, row_id)
-            return
-        for index, values_of in self._moving:
-            before, after = values_of(old), values_of(row)
-            if before != after:
-                _remove(index, before, row_id)
-                _add(index, after, row_id)
+        if self._indexes:
+            old = {key: self._rows[key] for key in filter(self._rows.__contains__, rows)}
+            new = {key: row for key, row in rows.items() if key not in old} if old else rows
+            for name, index in self._indexes.items():
+                index.add(new)
+                if old and name not in self.schema.lasting:
+                    index.replace(old, rows)
+            if self._ages:
+                self._note_ages(new)
+        self._rows.update(rows)
 
     def drop(self, row_id: str) -> M | None:
         """Remove if present and return what was there. For `apply` only."""
         old = self._rows.pop(row_id, None)
         if old is not None:
-            for index, values_of in self._filled:
-                _remove(index, values_of(old), row_id)
-            del self._places[row_id]
+            for index in self._indexes.values():
+                index.remove({row_id: old})
+            self._ages.pop(row_id, None)
         return old
 
+    def _index(self, name: str) -> Index:
+        if name not in self._indexes:
+            self._indexes[name] = Index(self.schema.indexes[name], self._rows)
+        return self._indexes[name]
 
-def _add(index: Found, values: Iterable[str], row_id: str) -> None:
-    for value in values:
-        found = index.setdefault(value, row_id)
-        if isinstance(found, dict):
-            found[row_id] = None
-        elif found != row_id:
-            index[value] = {found: None, row_id: None}
-
-
-def _remove(index: Found, values: Iterable[str], row_id: str) -> None:
-    for value in values:
-        found = index[value]
-        if isinstance(found, dict):
-            del found[row_id]
-            if found:
-                continue
-        del index[value]
+    def _note_ages(self, ids: Collection[str]) -> None:
+        self._ages.update(zip(ids, self._next_ages, strict=False))

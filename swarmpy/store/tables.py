@@ -62,7 +62,7 @@ Row: TypeAlias = (
     | Certificate
 )
 
-Index: TypeAlias = Callable[[Any], Collection[str]]
+ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
 """Gives the values a row is found under."""
 
 
@@ -73,15 +73,15 @@ class Schema:
     name: str
     field: str
     row: type[Row]
-    indexes: Mapping[str, Index]
+    indexes: Mapping[str, ValuesOf]
     lasting: frozenset[str] = frozenset()
     """Indexes by what never changes in a row: when it is replaced they stay as they are."""
 
 
-_SPEC_NAME: Index = lambda row: (row.spec.name,)  # noqa: E731
-_STACK: Index = lambda row: (row.stack_id,)  # noqa: E731
-_OF_STACK: Mapping[str, Index] = {"name": _SPEC_NAME, "stack_id": _STACK}
-_FILES: Mapping[str, Index] = {
+_SPEC_NAME: ValuesOf = lambda row: (row.spec.name,)  # noqa: E731
+_STACK: ValuesOf = lambda row: (row.stack_id,)  # noqa: E731
+_OF_STACK: Mapping[str, ValuesOf] = {"name": _SPEC_NAME, "stack_id": _STACK}
+_FILES: Mapping[str, ValuesOf] = {
     **_OF_STACK,
     "family": lambda row: (family_of(row),),  # all versions of one file
 }
@@ -150,8 +150,8 @@ SCHEMAS: tuple[Schema, ...] = (
     Schema("accounts", "account", Account, _OF_STACK),
     Schema("roles", "role", Role, _OF_STACK),
     Schema("role_bindings", "role_binding", RoleBinding, _OF_STACK),
-    Schema("configs", "config", Config, _FILES),
-    Schema("secrets", "secret", Secret, _FILES),
+    Schema("configs", "config", Config, _FILES, frozenset({"stack_id"})),
+    Schema("secrets", "secret", Secret, _FILES, frozenset({"stack_id"})),
     Schema(
         "volumes",
         "volume",
@@ -198,8 +198,3 @@ def row_of(change: Change) -> tuple[Schema, Row] | None:
     if name is None or name == "removed":
         return None
     return BY_FIELD[name], getattr(change, name)
-
-
-def change_putting(schema: Schema, row: Row) -> Change:
-    """Return the change that puts `row`; it holds a copy."""
-    return Change(**{schema.field: row})  # type: ignore[arg-type]

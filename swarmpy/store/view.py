@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from copy import copy
+from collections.abc import Iterable
 from typing import Any
 
 from swarmpy.pb.objects_pb2 import (
@@ -29,7 +29,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.store.places import NotedTable, Place
+from swarmpy.store.places import NotedTable, Places
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
 
@@ -68,13 +68,17 @@ class View:
             return cluster
         return self.clusters.get("cluster")
 
-    def noting(self, reads: set[Place]) -> View:
-        """Return the same picture; where it is read is added to `reads`."""
-        noted = copy(self)
-        for name, table in vars(self).items():
-            setattr(noted, name, NotedTable(table, reads))
-        return noted
-
     def table(self, name: str) -> Table[Any]:
         """Return the table called `name` in swarmpy/store/tables.py."""
-        return vars(self)[name]  # type: ignore[no-any-return]
+        return getattr(self, name)  # type: ignore[no-any-return]
+
+
+class NotedView(View):
+    """The same picture; it knows where it was read."""
+
+    def __init__(self, view: View) -> None:
+        self._noted = {name: NotedTable(view.table(name)) for name in BY_NAME}
+        vars(self).update(self._noted)
+
+    def was_read_at(self, places: Iterable[Places]) -> bool:
+        return any(one.meet(self._noted[one.schema.name].reads) for one in places)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain, groupby
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 LIMIT = 1000
@@ -31,18 +33,38 @@ class Commit:
     resync: bool = False
 
     @cached_property
+    def by_table(self) -> Mapping[str, Sequence[RowChange]]:
+        """The changes by the names of their tables: sorted once for all who watch."""
+        return _sorted_by(attrgetter("table"), self.changes)
+
+    @cached_property
     def tasks_of(self) -> Mapping[str, Sequence[RowChange]]:
-        """The changes of tasks, by the ids of their services: sorted once for all who watch."""
-        found: dict[str, list[RowChange]] = {}
-        for change in self.changes:
-            if change.table == "tasks":
-                found.setdefault((change.new or change.old).service_id, []).append(change)
-        return found
+        """The changes of tasks, by the ids of their services."""
+        tasks = self.by_table.get("tasks", ())
+        return _sorted_by(lambda change: (change.new or change.old).service_id, tasks)
 
     @cached_property
     def others(self) -> Sequence[RowChange]:
         """The changes of anything but tasks."""
-        return [change for change in self.changes if change.table != "tasks"]
+        return self.of(self.by_table.keys() - {"tasks"})
+
+    def of(self, tables: Container[str]) -> tuple[RowChange, ...]:
+        """Return the changes of some tables."""
+        return tuple(chain(*(changes for name, changes in self.by_table.items() if name in tables)))
+
+
+def changes_of(commits: Iterable[Commit], *tables: str) -> list[RowChange]:
+    """Return what commits have changed in some tables, in their order."""
+    return list(chain.from_iterable(commit.of(tables) for commit in commits))
+
+
+def _sorted_by(
+    key: Callable[[RowChange], str], changes: Iterable[RowChange]
+) -> dict[str, list[RowChange]]:
+    found: dict[str, list[RowChange]] = {}
+    for value, run in groupby(changes, key):
+        found.setdefault(value, []).extend(run)
+    return found
 
 
 class Watch:
@@ -81,14 +103,13 @@ class Watch:
         self._waiting.clear()
         return taken
 
-    def push(self, commit: Commit, touched: Collection[str]) -> None:
-        """Hand over a commit, and the names of its tables. For the store only."""
+    def push(self, commit: Commit) -> None:
+        """Hand over a commit. For the store only."""
         if self.tables and not commit.resync:
-            if self.tables.isdisjoint(touched):
+            if self.tables.isdisjoint(commit.by_table):
                 return
-            if not self.tables.issuperset(touched):
-                mine = tuple(change for change in commit.changes if change.table in self.tables)
-                commit = Commit(commit.index, mine)
+            if not self.tables.issuperset(commit.by_table):
+                commit = Commit(commit.index, commit.of(self.tables))
         if commit.resync or len(self._waiting) >= self._limit:
             self._waiting.clear()
             commit = Commit(commit.index, resync=True)

@@ -57,8 +57,8 @@ def test_a_row_is_a_version_of_a_family(row: Config, family: str, number: int) -
 
 
 def test_the_next_number_passes_over_names_that_are_taken() -> None:
-    assert next_number("motd", [version(1), version(4)], {"motd.5"}.__contains__) == 6
-    assert next_number("motd", [], {"motd"}.__contains__) == 1
+    assert next_number("motd", version(4), {"motd.5"}.__contains__) == 6
+    assert next_number("motd", None, {"motd"}.__contains__) == 1
 
 
 def test_content_is_data_keys_labels_and_being_a_template() -> None:

@@ -112,9 +112,8 @@ class ToyWorld:
     def change(self) -> Iterator[Editor]:
         tx = Editor(self.view)
         yield tx
-        transaction = tx.transaction(self.ids.new_id(), self.clock.now_ms)
-        if transaction.changes:
-            self.apply(transaction.SerializeToString())
+        if entry := tx.entry(self.ids.new_id(), self.clock.now_ms):
+            self.apply(entry)
 
     def apply(self, entry: bytes) -> int:
         """Commit a transaction, as the log would."""

@@ -38,6 +38,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     VirtualAddress,
 )
+from swarmpy.pb.transaction_pb2 import Transaction
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_NEW,
@@ -47,7 +48,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     PortConfig,
 )
-from swarmpy.store.apply import changes_of
+from swarmpy.store.apply import runs_of
 from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
 from swarmpy.testing.builders import service, service_spec, task, task_spec
@@ -71,7 +72,7 @@ class World:
 
     def commit(self, tx: Editor) -> None:
         self._index += 1
-        self.store.apply(self._index, tx.transaction(self.ids.new_id(), NOW_MS).SerializeToString())
+        self.store.apply(self._index, tx.entry(self.ids.new_id(), NOW_MS))
 
     def do(self, *actions: Action) -> None:
         tx = Editor(self.store.view)
@@ -82,10 +83,9 @@ class World:
         return self.store.view.tasks.get(task_id)
 
 
-def test_a_created_task_gets_an_id_and_the_given_one_stays_as_it_is() -> None:
-    world, given = World(), Task(service_id="s1", slot=2)
-    world.do(CreateTask(given), CreateTask(given))
-    assert not given.id
+def test_a_created_task_gets_an_id_of_its_own() -> None:
+    world = World()
+    world.do(*(CreateTask(Task(service_id="s1", slot=2)) for _ in range(2)))
     assert [row.slot for row in world.store.view.tasks if row.id != "t1"] == [2, 2]
 
 
@@ -94,7 +94,7 @@ def test_a_task_is_not_created_when_its_service_changed_meanwhile(fate: str) -> 
     world = World()
     tx = Editor(world.store.view)
     perform(tx, [CreateTask(Task(service_id="s1"))], world.ids, NOW_MS)
-    late = tx.transaction("late", NOW_MS)
+    late = Transaction.FromString(tx.entry("late", NOW_MS))
     other = Editor(world.store.view)
     if fate == "changed":
         with other.services.edit("s1") as row:
@@ -103,7 +103,7 @@ def test_a_task_is_not_created_when_its_service_changed_meanwhile(fate: str) -> 
         other.services.delete("s1")
     world.commit(other)
     view = world.store.view
-    stale = changes_of(view, late)
+    stale = runs_of(view, late)
     assert not isinstance(stale, list)
     assert (stale.table, stale.id) == ("services", "s1")
 

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 
 import pytest
 
 from swarmpy.core.validate_service import SPEC_MAX_BYTES
-from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest
+from swarmpy.pb.control_pb2 import (
+    CreateServiceRequest,
+    ListNodesRequest,
+    RemoveServiceRequest,
+    UpdateServiceRequest,
+)
 from swarmpy.testing import builders
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -32,5 +38,22 @@ def test_they_start_change_all_at_once_and_go(replicas: int, size: int) -> None:
             await swarm.until(lambda: len(running() - first) == replicas, 60, "all are new")
             await swarm.client().RemoveService(RemoveServiceRequest(service="web"))
             await swarm.until(lambda: not running(), 20, "all have gone")
+
+    run(main, seed=1)
+
+
+def test_all_of_a_node_make_room_for_one() -> None:
+    async def main(_rng: random.Random) -> None:
+        async with Swarm(1) as swarm:
+            nodes = (await swarm.client().ListNodes(ListNodesRequest())).nodes
+            node_id, cpus = nodes[0].id, nodes[0].description.resources.nano_cpus / 1e9
+            for name, replicas, priority in (("low", 16, 0), ("high", 1, 1)):
+                task = builders.task_spec(cpus=cpus / replicas, constraints=[f"node.id=={node_id}"])
+                task.containers[0].args.append("x" * (SPEC_MAX_BYTES - 1000))
+                task.priority = priority
+                spec = builders.service_spec(name, replicas=replicas, task=task)
+                await swarm.client().CreateService(CreateServiceRequest(spec=spec))
+                await asyncio.sleep(20)
+                assert sum(map(len, swarm.running_on().values())) == replicas
 
     run(main, seed=1)

@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -23,6 +23,7 @@ class TableMachine(RuleBasedStateMachine):
         super().__init__()
         self.table = Table[Task](BY_NAME["tasks"])
         self.rows: dict[str, Task] = {}
+        self.asks = False
 
     @rule(task_id=IDS, owner=OWNERS, node=NODES)
     def put(self, task_id: str, owner: str, node: str) -> None:
@@ -40,6 +41,11 @@ class TableMachine(RuleBasedStateMachine):
         assert list(self.table) == list(self.rows.values())
         assert len(self.table) == len(self.rows)
 
+    @rule()
+    def begin_to_ask(self) -> None:
+        self.asks = True
+
+    @precondition(lambda self: self.asks)
     @invariant()
     def each_index_finds_what_a_scan_finds(self) -> None:
         for name, value_of in (("service_id", _owner), ("node_id", _node)):
@@ -47,6 +53,7 @@ class TableMachine(RuleBasedStateMachine):
             for value in ["", "s1", "s2", "n1", "n2", "n3", "nobody"]:
                 scan = [row for row in self.rows.values() if value_of(row) == value]
                 assert self.table.by(name, value) == scan
+                assert self.table.among(name, [value]) == ([value] if scan else [])
                 assert (scan in groups) == (len(scan) > 1)
 
 

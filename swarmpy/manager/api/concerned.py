@@ -26,9 +26,9 @@ def concerned(
     if stack_id:
         rows.update((row.id, row) for row in table.by("stack_id", stack_id))
     named = {*names, *_names(references)}
-    families = named | {revision_of(name)[0] for name in named}
-    for index, values in (("name", named), ("family", families)):
-        rows.update((row.id, row) for value in values for row in table.by(index, value))
+    families = named | {revision_of(name)[0] for name in named if "." in name}
+    for family in table.among("family", families):
+        rows.update((row.id, row) for row in table.by("family", family))
     for file in references:
         row = table.find(file.id)
         if row is not None:

@@ -21,7 +21,7 @@ class Configs:
     def __init__(self, seat: Seat) -> None:
         self._files: VersionedFiles[Config] = VersionedFiles(
             seat,
-            lambda row_id, spec, number: Config(id=row_id, spec=spec, number=number),
+            Config,
             lambda view: view.configs,
             lambda tx: tx.configs,
         )

@@ -65,8 +65,7 @@ def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int
         NotFound: nothing has this name.
         InUse: it is a stack's.
     """
-    family = table.by("family", spec.name)
-    found = newest_of(family)
+    found = newest_of(table.by("family", spec.name))
     if found is None:
         raise NotFound.named(table.kind, spec.name)
     if found.stack_id:
@@ -76,7 +75,7 @@ def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int
         )
     if same_content(found.spec, spec):
         return found, 0
-    return found, next_number(spec.name, family, lambda name: bool(table.by("name", name)))
+    return found, next_number(spec.name, found, lambda name: bool(table.by("name", name)))
 
 
 def move_followers(seat: Seat, tx: Editor, made: Sequence[Config | Secret]) -> None:

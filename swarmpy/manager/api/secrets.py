@@ -22,7 +22,7 @@ class Secrets:
     def __init__(self, seat: Seat) -> None:
         self._files: VersionedFiles[Secret] = VersionedFiles(
             seat,
-            lambda row_id, spec, number: Secret(id=row_id, spec=spec, number=number),
+            Secret,
             lambda view: view.secrets,
             lambda tx: tx.secrets,
         )

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Generic, TypeAlias, TypeVar
 
+from swarmpy.core.file_versions import new_version
 from swarmpy.manager.api.file_versions import (
     move_followers,
     newest,
@@ -30,19 +31,18 @@ class VersionedFiles(Generic[R]):
     def __init__(
         self,
         seat: Seat,
-        make: Callable[[str, Any, int], R],
+        row_type: type[R],
         table: Callable[[View], Table[R]],
         editor: Callable[[Editor], TableEditor[R]],
     ) -> None:
-        """`make` returns the row of an id, a spec and a version's number."""
         self._seat = seat
-        self._make: Callable[[str, Any, int], R] = make
+        self._row_type: type[R] = row_type
         self._table: Callable[[View], Table[R]] = table
         self._editor: Callable[[Editor], TableEditor[R]] = editor
 
     async def create(self, spec: Spec) -> R:
         """Store the first version. Raises AlreadyExists."""
-        row = self._make(self._seat.ids.new_id(), spec, 0)
+        row = self._row_type(id=self._seat.ids.new_id(), spec=spec)  # type: ignore[arg-type]
 
         def decide(tx: Editor) -> None:
             refuse_taken_name(self._table(tx.view), spec.name)
@@ -62,8 +62,7 @@ class VersionedFiles(Generic[R]):
             before, number = next_version(self._table(tx.view), spec)
             if not number:
                 return before.id
-            row = self._make(row_id, spec, number)
-            row.spec.name = f"{spec.name}.{number}"
+            row = new_version(self._row_type, row_id, spec, number)
             move_followers(self._seat, tx, [self._editor(tx).create(row)])
             return row_id
 

@@ -8,7 +8,6 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.file_versions import (
     config_references,
-    family_of,
     is_live,
     newest_id,
     newest_of,
@@ -24,6 +23,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     AssignmentRemoval,
     AssignmentSet,
     Guard,
+    ManagerMessage,
     NewestFile,
     ServiceEndpoints,
 )
@@ -115,7 +115,7 @@ def addition(
     view: View,
     balancers: Balancers,
     version: int,
-) -> AssignmentDiff | None:
+) -> ManagerMessage | None:
     """Add tasks to what a node holds; return what it must be told, None for nothing.
 
     So much less is looked at than for `held_by` when a node with many tasks gets one more.
@@ -128,10 +128,10 @@ def addition(
     if any(key[0] == "networks" and key not in held for key in added):
         added.update(_reached_on(added, balancers))
     added.update(_guarding(added, balancers))
-    diff = AssignmentDiff(applies_to=version, results_in=version + 1)
-    _put(diff.changed.add, _news(held, added))
+    message = ManagerMessage(diff=AssignmentDiff(applies_to=version, results_in=version + 1))
+    _put(message.diff.changed.add, _news(held, added))
     held.update(added)
-    return diff if diff.changed else None
+    return message if message.diff.changed else None
 
 
 def _reached_on(
@@ -199,9 +199,10 @@ def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str
         yield (name, row.id), row
 
 
-def held_as(row: Config) -> tuple[tuple[str, str], tuple[str, str]]:
-    """Return under which keys nodes hold a config: as itself, and to follow its newest version."""
-    return ("configs", row.id), ("newest", f"configs/{family_of(row)}")
+def held_as(ids: Iterable[str], families: Iterable[str]) -> list[tuple[str, str]]:
+    """Return under which keys nodes hold configs: as themselves, and to follow the newest."""
+    themselves = [("configs", row_id) for row_id in ids]
+    return themselves + [("newest", f"configs/{family}") for family in families]
 
 
 def whole_set(held: Held, version: int) -> AssignmentSet:

@@ -20,7 +20,7 @@ from swarmpy.manager.selected import selected
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task
 from swarmpy.store.view import View
-from swarmpy.store.watch import Commit, RowChange
+from swarmpy.store.watch import Commit, RowChange, changes_of
 
 
 @dataclass(slots=True)
@@ -60,24 +60,24 @@ class Balancers:
         """Take commits in; return whom the changes concern."""
         commits = list(commits)
         self.index = max((commit.index for commit in commits), default=self.index)
-        touched: set[str] = set()
-        for commit in commits:
-            for changes in commit.tasks_of.values():
-                rows = [row for _, _, old, new in changes for row in (old, new) if row is not None]
-                touched.update(_reached_by(view, rows))
-            for change in commit.others:
-                if change.table in {"services", "load_balancers"}:
-                    touched.add(change.id)
-                elif change.table == "nodes" and is_down(change.old) != is_down(change.new):
-                    touched.update(_reached_by(view, view.tasks.by("node_id", change.id)))
-            if commit.resync or any(map(_moves, commit.others)):
-                touched.update(self._told)
-                touched.update(row.id for row in (*view.services, *view.load_balancers))
+        touched = self._touched(view, commits)
         nodes = {node.id: node for node in view.nodes} if touched else {}
         concerned = Concerned(networks=self.guards.follow(view, commits))
         for row_id in touched:
             self._refresh(view, row_id, nodes, concerned)
         return concerned
+
+    def _touched(self, view: View, commits: Collection[Commit]) -> set[str]:
+        """Return the ids of what may be told otherwise now."""
+        nodes = changes_of(commits, "nodes")
+        if any(commit.resync for commit in commits) or any(map(_moves, nodes)):
+            return {*self._told, *(row.id for row in (*view.services, *view.load_balancers))}
+        tasks = [row for _, _, old, new in changes_of(commits, "tasks") for row in (old, new)]
+        for _, node_id, old, new in nodes:
+            if is_down(old) != is_down(new):
+                tasks += view.tasks.by("node_id", node_id)
+        named = (change.id for change in changes_of(commits, "services", "load_balancers"))
+        return {*named, *_reached_by(view, filter(None, tasks))}
 
     def _refresh(
         self, view: View, row_id: str, nodes: Mapping[str, Node], concerned: Concerned
@@ -139,7 +139,5 @@ def _reached_by(view: View, rows: Iterable[Task]) -> Iterator[str]:
 
 def _moves(change: RowChange) -> bool:
     """Say whether a node came, went, or is reached by another address."""
-    if change.table != "nodes":
-        return False
     old, new = change.old, change.new
     return old is None or new is None or old.status.address != new.status.address

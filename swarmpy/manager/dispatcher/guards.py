@@ -10,7 +10,7 @@ from swarmpy.core.policy_groups import Group, Groups, is_guardable, stack_labels
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.view import View
-from swarmpy.store.watch import Commit, RowChange
+from swarmpy.store.watch import Commit, RowChange, changes_of
 
 
 class Told(NamedTuple):
@@ -41,7 +41,7 @@ class Guards:
 
     def follow(self, view: View, commits: Iterable[Commit]) -> set[str]:
         """Take commits in; return the networks of those who are guarded otherwise than before."""
-        changes = [change for commit in commits for change in commit.changes]
+        changes = changes_of(commits, "tasks", "stacks", "network_policies")
         if not len(view.network_policies):
             self._groups, touched = None, set(self._told)
         elif (

@@ -102,7 +102,8 @@ class Liveness:
             return
         async with self._seat.store.update() as tx:
             for node_id, state in changes.items():
-                store_state(self._seat, tx, node_id, state)
+                if not tx.is_full:  # the others, at the next look
+                    store_state(self._seat, tx, node_id, state)
 
     def _quiet_s(self, node: Node, now: float) -> float:
         """Return how long a node has said nothing; for ever when it has no engine, which only

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 
 from swarmpy.core.file_versions import family_of
@@ -13,11 +13,11 @@ from swarmpy.manager.dispatcher.leaving import Leaving, stopped
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
-from swarmpy.pb.objects_pb2 import Config, Node
+from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
-from swarmpy.store.watch import Commit, RowChange, Watch
+from swarmpy.store.watch import Commit, RowChange, Watch, changes_of
 
 TABLES = (
     "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",
@@ -106,28 +106,25 @@ class Roster:
     def follow(self, commits: Iterable[Commit]) -> int:
         """Wake the sessions that these commits may concern; return how many."""
         commits = list(commits)
-        self._end_removed()
-        tasks = [one for commit in commits for one in commit.changes if one.table == "tasks"]
-        others = [change for commit in commits for change in commit.others]
+        if any(commit.resync or "nodes" in commit.by_table for commit in commits):
+            self._end_removed()
+        tasks, configs = changes_of(commits, "tasks"), changes_of(commits, "configs")
+        families = {family_of(new or old) for _, _, old, new in configs}
         view = self._seat.store.view
         concerned = self.balancers.follow(view, commits)
         everybody = (
-            concerned.everybody
-            or any(commit.resync for commit in commits)
-            or any(_concerns_all(view, change) for change in others)
+            concerned.everybody or any(map(_concerns_all, commits)) or _are_awaited(view, families)
         )
         stopping = stopped(tasks)
         keys = {("networks", network_id) for network_id in concerned.networks}
-        for change in others:
-            if change.table == "configs":
-                keys.update(held_as(change.new or change.old))
+        keys.update(held_as((change.id for change in configs if change.old), families))
         woken: set[str] = set()
         for change in tasks:
             node_id = (change.new or change.old).node_id
             if node_id in self._sessions:
                 woken.add(node_id)
                 self._sessions[node_id].changed(change.id)
-        for change in others:
+        for change in changes_of(commits, "nodes", "volumes"):
             for node_id in _nodes_of(change) & self._sessions.keys():
                 woken.add(node_id)
                 self._sessions[node_id].refresh()
@@ -172,33 +169,27 @@ class Roster:
                 )
 
 
-def _concerns_all(view: View, change: RowChange) -> bool:
-    if change.table == "nodes":
-        return _manages_otherwise(change.old, change.new)
-    if change.table == "configs":
-        return change.old is None and _is_awaited(view, change.new)
-    return change.table in FOR_ALL
+def _concerns_all(commit: Commit) -> bool:
+    return (
+        commit.resync
+        or not FOR_ALL.isdisjoint(commit.by_table)
+        or any(_manages_otherwise(old, new) for _, _, old, new in commit.of({"nodes"}))
+    )
 
 
-def _is_awaited(view: View, row: Config) -> bool:
-    """Say whether tasks may have done without a config: it is the first of its name, and services
-    name it.
+def _are_awaited(view: View, families: Collection[str]) -> bool:
+    """Say whether tasks may have done without one of these configs: services name it, and it has
+    only its first version.
     """
-    name = family_of(row)
-    users = view.services.by("file", name) or view.revisions.by("file", name)
-    return bool(users) and len(view.configs.by("family", name)) < 2
+    named = [*view.services.among("file", families), *view.revisions.among("file", families)]
+    return any(len(view.configs.by("family", name)) == 1 for name in named)
 
 
 def _nodes_of(change: RowChange) -> set[str]:
     """Return the ids of the nodes that a change is about, or is of a volume of."""
-    rows = [row for row in (change.old, change.new) if row is not None]
-    match change.table:
-        case "nodes":
-            return {change.id}
-        case "volumes":
-            return {node_id for row in rows for node_id in row.node_ids}
-        case _:
-            return set()
+    if change.table == "nodes":
+        return {change.id}
+    return {node_id for row in filter(None, (change.old, change.new)) for node_id in row.node_ids}
 
 
 def _manages_otherwise(old: Node | None, new: Node | None) -> bool:

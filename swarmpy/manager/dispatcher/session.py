@@ -86,8 +86,7 @@ class Session:
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
         """Say whether the agent may know one of these (table, id)."""
-        told = self._told
-        return told is None or any(key in told for key in keys)
+        return self._told is None or not self._told.keys().isdisjoint(keys)
 
     def has_left(self, task_id: str) -> None:
         """Tell the agent that a task of its node, which is to stop, gets no new requests."""
@@ -180,10 +179,10 @@ class Session:
             self._refresh = True
             return
         self._changed.clear()
-        diff = addition(self._told, tasks, view, balancers, self._version)
-        if diff is not None:
+        message = addition(self._told, tasks, view, balancers, self._version)
+        if message is not None:
             self._version += 1
-            yield ManagerMessage(diff=diff)
+            yield message
 
     def _managers(self, addresses: list[str]) -> Iterator[ManagerMessage]:
         managers = Managers(api_addresses=addresses)

@@ -50,25 +50,16 @@ class TaskReapLoop(ControlLoop):
 
 
 class StackReapLoop(ControlLoop):
-    """One key per stack."""
+    """One key per stack that is being removed."""
 
-    tables: ClassVar[tuple[str, ...]] = (
-        "stacks",
-        "services",
-        "cron_jobs",
-        "networks",
-        "configs",
-        "secrets",
-        *KINDS,
-    )
+    tables: ClassVar[tuple[str, ...]] = ("stacks", "services", "cron_jobs")
 
     def keys(self, view: View) -> Iterable[str]:
-        return [stack.id for stack in view.stacks]
+        return [stack.id for stack in view.stacks.by("removing", "yes")]
 
     def touched(self, change: RowChange) -> Iterable[str]:
-        """Return every stack that is being removed: it may wait for others' services."""
-        removing = [stack.id for stack in self.store.view.stacks.by("removing", "yes")]
-        return [change.id, *removing] if change.table == "stacks" else removing
+        """Return them all: one may wait for others' services."""
+        return self.keys(self.store.view)
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         stack = view.stacks.find(key)

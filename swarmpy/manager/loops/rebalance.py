@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import ClassVar
 
-from swarmpy.core.actions import IN_ORDER, Decision, Evict
+from swarmpy.core.actions import IN_ORDER, Decision, Evict, take
 from swarmpy.core.rebalance import REASON, first, plan
 from swarmpy.manager.loop import ControlLoop
 from swarmpy.manager.placement_view import around, settings
@@ -38,7 +38,7 @@ class RebalanceLoop(ControlLoop):
             plan(view.nodes, view.tasks, around(view), now_ms),
             policy.moves_at_once or MOVES_AT_ONCE,
         )
-        return Decision(
-            tuple(Evict(move.task.id, REASON) for move in moves),
+        return take(
+            ((Evict(move.task.id, REASON),) for move in moves),
             look_again_ms=now_ms + int((policy.interval_s or INTERVAL_S) * 1000),
         )

@@ -134,7 +134,8 @@ def test_what_is_added_task_by_task_is_what_a_node_must_hold(
     after = view_with(*tasks.values())
     told = [task.id for task in newer if ("tasks", task.id) not in held]
     assert only_adds("w1", newer)
-    diff = addition(held, newer, after, NOBODY, 7)
+    message = addition(held, newer, after, NOBODY, 7)
+    diff = None if message is None else message.diff
     assert held == held_by("w1", after, NOBODY)
     named = [one.task.id for one in diff.changed if one.HasField("task")] if diff else []
     assert sorted(named) == sorted(set(told))

@@ -1,0 +1,61 @@
+"""The ids of a table's rows by something else than the id."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any
+
+from swarmpy.store.tables import ValuesOf
+
+
+class Index:
+    """Under each value, rows are in the order in which they came to have it."""
+
+    def __init__(self, values_of: ValuesOf, rows: Mapping[str, Any]) -> None:
+        self._values_of = values_of
+        self._found: dict[str, str | dict[str, None]] = {}
+        """Value -> the id of the one row that has it, or those of all. Most names are one row's."""
+        self.add(rows)
+
+    def ids(self, value: str) -> Collection[str]:
+        """Return those of the rows that have a value."""
+        found = self._found.get(value, ())
+        return (found,) if isinstance(found, str) else found
+
+    def known(self, values: Iterable[str]) -> Iterator[str]:
+        """Yield those of the values that a row has."""
+        return filter(self._found.__contains__, values)
+
+    def shared(self) -> Iterator[str]:
+        """Yield the values that several rows have."""
+        found = self._found.items()
+        return (value for value, ids in found if not isinstance(ids, str) and len(ids) > 1)
+
+    def add(self, rows: Mapping[str, Any]) -> None:
+        """Take in new rows."""
+        found, values_of = self._found, self._values_of
+        for row_id, row in rows.items():
+            for value in values_of(row):
+                ids = found.setdefault(value, row_id)
+                if not isinstance(ids, str):
+                    ids[row_id] = None
+                elif ids != row_id:
+                    found[value] = {ids: None, row_id: None}
+
+    def remove(self, rows: Mapping[str, Any]) -> None:
+        """Forget rows, which are as they were taken in."""
+        found, values_of = self._found, self._values_of
+        for row_id, row in rows.items():
+            for value in set(values_of(row)):
+                ids = found[value]
+                if isinstance(ids, str) or len(ids) == 1:
+                    del found[value]
+                else:
+                    del ids[row_id]
+
+    def replace(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
+        """Take in what each of the old rows has become."""
+        values_of = self._values_of
+        moved = {key: row for key, row in old.items() if values_of(row) != values_of(new[key])}
+        self.remove(moved)
+        self.add({key: new[key] for key in moved})

@@ -1,0 +1,34 @@
+"""Changes as they stand in a transaction or a snapshot, made of the bytes of their rows.
+
+To put a row into another message copies it, which takes three times as long as to write it out.
+Source: protobuf.dev/programming-guides/encoding, "Submessages" and "Repeated Elements".
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from google.protobuf.message import Message
+
+from swarmpy.pb.transaction_pb2 import Change
+
+
+def change_bytes(number: int, field: str, row: Message) -> bytes:
+    """Return what adds `Change(field=row)` to the field of a number, of the message before it."""
+    data = row.SerializeToString(deterministic=True)
+    return _heads(number, field, len(data)) + data
+
+
+@lru_cache(maxsize=1024)
+def _heads(number: int, field: str, size_bytes: int) -> bytes:
+    inner = _head(Change.DESCRIPTOR.fields_by_name[field].number, size_bytes)
+    return _head(number, len(inner) + size_bytes) + inner
+
+
+def _head(number: int, size_bytes: int) -> bytes:
+    return _varint(number << 3 | 2) + _varint(size_bytes)
+
+
+def _varint(value: int) -> bytes:
+    rest, low = divmod(value, 0x80)
+    return bytes([0x80 | low]) + _varint(rest) if rest else bytes([low])

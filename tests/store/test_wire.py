@@ -1,0 +1,17 @@
+"""What is put together by hand is what protobuf makes."""
+
+from typing import Any
+
+import pytest
+
+from swarmpy.pb.transaction_pb2 import Change, Transaction
+from swarmpy.store.tables import SCHEMAS
+from swarmpy.store.wire import change_bytes
+
+
+@pytest.mark.parametrize("schema", SCHEMAS, ids=lambda schema: schema.name)
+def test_a_change_of_any_size_has_the_same_bytes(schema: Any) -> None:
+    for size in (0, *range(118, 130), *range(16_372, 16_386), 3_000_000):
+        row = schema.row(id="x" * size)
+        made = Transaction(changes=[Change(**{schema.field: row})]).SerializeToString()
+        assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == made
