@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from swarmpy.core.routing import Listener, Virtual
 from swarmpy.dataplane.nftables.kernel import Kernel
-from swarmpy.dataplane.nftables.rules import Hop, Rules
+from swarmpy.dataplane.nftables.wanted import Hop, Rules
 from tests.dataplane.namespaces import Machine
 
 SUBNET = "10.64.0.0/10"

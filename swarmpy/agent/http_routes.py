@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
@@ -35,7 +35,7 @@ class HttpRoutes:
         self.closed: Closed = {}
         self.on_closed: Callable[[], None] = lambda: None
         """Called when other ports are closed than before."""
-        self._told: Sequence[ServiceEndpoints] = ()
+        self._told: Collection[ServiceEndpoints] = ()
         self._told_index = 0
         self._index = 0
         """Of what the router answers by."""
@@ -44,7 +44,7 @@ class HttpRoutes:
         """None while the router does not run."""
         self._news = asyncio.Event()
 
-    def follow(self, told: Sequence[ServiceEndpoints], index: int) -> None:
+    def follow(self, told: Collection[ServiceEndpoints], index: int) -> None:
         """Have the routes lead to these services' tasks, as the store was at an index."""
         self._told, self._told_index = told, index
         self._news.set()

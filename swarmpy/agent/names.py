@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ipaddress
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 
 import structlog
 
+from swarmpy.core.changes import Derived
 from swarmpy.core.dual_stack import DualStack
-from swarmpy.core.names.book import DOMAIN, Book
+from swarmpy.core.names.book import DOMAIN, Book, Page
 from swarmpy.core.names.reach import same_engine, within_reach
 from swarmpy.core.overlay import gateway_of, is_overlay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
@@ -54,11 +55,12 @@ class Names:
         self._address = address
         self._networks = networks
         self._domain = domain
-        self._services: Sequence[ServiceEndpoints] | None = None
+        self._services: Mapping[str, ServiceEndpoints] | None = None
+        self._pages = Derived[str, ServiceEndpoints, Page](_page)
         self._hosts: Mapping[str, str] = {}
         self._changed = asyncio.Event()
 
-    def follow(self, services: Sequence[ServiceEndpoints], hosts: Mapping[str, str]) -> None:
+    def follow(self, services: Mapping[str, ServiceEndpoints], hosts: Mapping[str, str]) -> None:
         """Take in what the node knows of services now; `hosts`: node id -> address."""
         self._services, self._hosts = services, hosts
         self._changed.set()
@@ -99,11 +101,8 @@ class Names:
             if self.makes_overlays and is_overlay(one.spec)
         }
         here = same_engine(self._node_id, self._address, self._hosts)
-        services = within_reach(
-            self._services, spanning, here, with_virtual=self.has_virtual_addresses
-        )
         self.book = Book(
-            services,
+            self._pages.of(self._services, spanning, here, self.has_virtual_addresses).values(),
             self.tasks,
             domain=self._domain,
             dual_stack=DualStack.of(self._networks.values()),
@@ -127,3 +126,9 @@ class Names:
                 log.warning("names_not_served", network=network_id, why=why)
         self.faults = faults
         self.on_faults()
+
+
+def _page(
+    _id: str, service: ServiceEndpoints, spanning: set[str], here: set[str], with_virtual: bool
+) -> Page:
+    return Page(*within_reach([service], spanning, here, with_virtual=with_virtual))

@@ -10,10 +10,8 @@ from swarmpy.agent.names import Names
 from swarmpy.agent.overlays import Overlays
 from swarmpy.agent.routes import Routes
 from swarmpy.agent.worker import Worker
-from swarmpy.core.heard import MESH, Heard, endpoint_of
+from swarmpy.core.heard import MESH, endpoint_of
 from swarmpy.pb.gossip_pb2 import (
-    GOSSIP_HEALTH_STARTING,
-    GOSSIP_HEALTH_UNHEALTHY,
     GOSSIP_STATE_DEAD,
     GOSSIP_STATE_LEFT,
     GossipEndpoint,
@@ -24,7 +22,6 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-NOT_READY = frozenset({GOSSIP_HEALTH_STARTING, GOSSIP_HEALTH_UNHEALTHY})
 AWAY = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 
 
@@ -43,13 +40,10 @@ class Neighbourhood:
         """`itself` is what neighbours are to know of the node, whatever runs there."""
         self._neighbours = neighbours
         self._worker = worker
-        self._routes = routes
+        self._hearing = Hearing(routes, overlays)
         self._overlays = overlays
         self._names = names
         self._itself = itself
-        self._ever: set[str] = set()
-        self._away: set[str] = set()
-        self._ends: Mapping[str, str] = {}
 
     async def run(self) -> None:
         """Tell and hear until cancelled."""
@@ -67,9 +61,29 @@ class Neighbourhood:
 
     async def _hear(self) -> None:
         async for picture in self._neighbours.watch():
-            self._log(picture)
-            self._routes.hear(self._heard(picture))
-            self._overlays.hear(picture)
+            self._hearing.hear(picture)
+
+
+class Hearing:
+    """Passes on what gossip knows."""
+
+    def __init__(self, routes: Routes, overlays: Overlays) -> None:
+        self._routes = routes
+        self._overlays = overlays
+        self._away: set[str] = set()
+        self._ends: Mapping[str, str] = {}
+
+    def hear(self, picture: GossipPicture) -> None:
+        self._log(picture)
+        hosts = {
+            node_id: split_address(one.member.address)[0]
+            for node_id, one in picture.members.items()
+            if one.member.address
+        }
+        self._routes.corrections.hear(picture.endpoints, hosts, self._away)
+        self._routes.nodes = frozenset(self._reached(picture).values())
+        self._routes.refresh()
+        self._overlays.hear(picture)
 
     def _log(self, picture: GossipPicture) -> None:
         """Log whose tasks get no traffic from here any more, and who is back."""
@@ -79,34 +93,15 @@ class Neighbourhood:
         for node_id in sorted(before - self._away):
             log.info("neighbour_back", node=node_id)
 
-    def _heard(self, picture: GossipPicture) -> Heard:
-        endpoints: dict[str, list[GossipEndpoint]] = {}
-        for endpoint in picture.endpoints:
-            if endpoint.health not in NOT_READY:
-                endpoints.setdefault(endpoint.task_id, []).append(endpoint)
-        self._ever.update(endpoints)
-        self._ever &= endpoints.keys() | self._routes.tasks
-        return Heard(
-            endpoints=endpoints,
-            hosts={
-                node_id: split_address(one.member.address)[0]
-                for node_id, one in picture.members.items()
-                if one.member.address
-            },
-            away=self._away,
-            ever=frozenset(self._ever),
-            nodes=frozenset(self._reached(picture).values()),
-        )
-
     def _reached(self, picture: GossipPicture) -> Mapping[str, str]:
         """Return where the way between nodes ends, by node: also at those whose daemon is down.
         Their kernels still send clients on, who wait for an answer.
         """
         down = {node for node, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
         self._ends = {node: end for node, end in self._ends.items() if node in down} | {
-            one.owner_id: one.vxlan_address
-            for one in picture.endpoints
-            if one.network_id == MESH and one.vxlan_address
+            node: one.vxlan_address
+            for node in picture.members
+            if (one := picture.endpoints.get((MESH, node))) is not None and one.vxlan_address
         }
         return self._ends
 

@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from ipaddress import IPv4Network
 
 import structlog
 
+from swarmpy.core.changes import Derived
 from swarmpy.core.lan import ANOTHER_SUBNET
 from swarmpy.core.links import TUNNEL, tried
-from swarmpy.core.overlay import OverlayNetwork, held_in, must_be_overlay, overlay_of, peers_of
-from swarmpy.core.whereabouts import Key, addresses_told, believed, found_at_start, keys_of
+from swarmpy.core.overlay import OverlayNetwork, held_in, must_be_overlay, overlay_of, peer_of
+from swarmpy.core.whereabouts import Whereabouts, addresses_told, found_at_start
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import PortProbe
-from swarmpy.pb.gossip_pb2 import GossipEndpoint
+from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.seams import Bridge, Clock, GossipPicture, Overlay
 
@@ -47,7 +49,9 @@ class Overlays:
         self._there: set[str] = set()
         """Ids of overlays that were made here: whom they could hide, they did not."""
         self._tasks: dict[str, Task] = {}
-        self._believed: dict[Key, GossipEndpoint] = {}
+        self._believed = Whereabouts()
+        self._peers: dict[str, Derived[str, GossipEndpoint, str]] = {}
+        """Of each network that a task here is in."""
         self._forget_found_at: float | None = None
         self._managers_told = False
         self._due = asyncio.Event()
@@ -88,10 +92,10 @@ class Overlays:
             return
         if self._forget_found_at is None:
             self._forget_found_at = self._clock.monotonic() + FOUND_KEPT_S
-        states = {node_id: one.state for node_id, one in picture.members.items()}
-        now = believed(self._believed, picture.endpoints, states)
-        if now != self._believed:
-            self._believed = now
+        dead = {key for key, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
+        before = self._believed.networks
+        self._believed.hear(picture.endpoints, dead)
+        if any(before.get(key) is not self._believed.networks.get(key) for key in self._peers):
             self.refresh()
 
     async def bring(self, task: Task) -> Mapping[str, Bridge]:
@@ -119,9 +123,9 @@ class Overlays:
         """Return how each node that encrypted networks reach answers by them, by its id."""
         took = await self._overlay.try_tunnel()
         return {
-            one.owner_id: tried(TUNNEL, one.vxlan_address, took[one.vxlan_address])
-            for one in self._believed.values()
-            if one.owner_id and one.vxlan_address in took
+            end.node_id: tried(TUNNEL, end.address, took[end.address])
+            for end in self._believed.ends
+            if end.node_id and end.address in took
         }
 
     async def run(self) -> None:
@@ -130,8 +134,7 @@ class Overlays:
             log.warning("no_overlays_here", why=self._overlay.unable)
         for network in await self._overlay.found():
             self._there.add(network.network_id)
-            for endpoint in found_at_start(network):
-                self._believed[endpoint.network_id, endpoint.task_id] = endpoint
+            self._believed.find(found_at_start(network))
         while True:
             await self._wait()
             turn = self._asked
@@ -155,19 +158,23 @@ class Overlays:
 
     def _forget_found(self) -> None:
         if self._forget_found_at is not None and self._clock.monotonic() >= self._forget_found_at:
-            self._believed = {key: one for key, one in self._believed.items() if one.owner_id}
+            self._believed.forget_found()
 
     def _wanted(self) -> list[OverlayNetwork]:
         ids = {held.network_id for task in self._tasks.values() for held in task.addresses}
         rows = [self._networks[one] for one in sorted(ids) if one in self._networks]
-        endpoints = self._believed.values()
-        keys = keys_of(endpoints)
+        self._peers = {row.id: self._peers.get(row.id) or Derived(peer_of) for row in rows}
+        keys = self._believed.keys
         found = [
-            overlay_of(row, peers_of(row, endpoints, self._node_id), keys)
+            overlay_of(row, self._peers_of(row), keys)
             for row in rows
             if row.subnet and not self._hidden(row)
         ]
         return [one for one in found if one is not None]
+
+    def _peers_of(self, network: Network) -> Mapping[str, str]:
+        there = self._believed.networks.get(network.id, {})
+        return self._peers[network.id].of(there, IPv4Network(network.subnet), self._node_id)
 
     def _overlays_of(self, task: Task) -> list[Network]:
         ids = [held.network_id for held in task.addresses]

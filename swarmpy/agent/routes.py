@@ -11,11 +11,11 @@ import structlog
 
 from swarmpy.agent.http_routes import HttpRoutes
 from swarmpy.agent.names import Names
+from swarmpy.core.corrections import Corrections
 from swarmpy.core.dual_stack import DualStack
-from swarmpy.core.heard import Heard, corrected, tasks_of
 from swarmpy.core.links import CLIENTS, tried
 from swarmpy.core.protocol import PROTOCOLS, UDP
-from swarmpy.core.routing import Endpoint, Here, Listener, routing_table
+from swarmpy.core.routing import Endpoint, Here, Listener, RoutingTables
 from swarmpy.core.step import DRAIN_MAX_S
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import ClosedPort, Network
@@ -50,6 +50,10 @@ class Routes:
         """Changed by the worker, which then calls `refresh`."""
         self.guards: dict[str, Guard] = {}
         """Likewise."""
+        self.corrections = Corrections()
+        """Told by who hears neighbours, and then calls `refresh`."""
+        self.nodes: frozenset[str] = frozenset()
+        """Likewise; as in `RoutingTable`."""
         self.told = False
         """A manager has told of balancers: before that, what an earlier daemon installed holds."""
         self.told_index = 0
@@ -59,8 +63,7 @@ class Routes:
         self._data_plane = data_plane
         self._names = names
         self.http = http or HttpRoutes(None, node_id)
-        self._heard = Heard()
-        self._listed: set[str] = set()
+        self._tables = RoutingTables()
         self._changed = asyncio.Event()
         self._installed = asyncio.Condition()
         self._closed_ports: Mapping[tuple[str, int], str] | None = None
@@ -73,16 +76,6 @@ class Routes:
     def refresh(self) -> None:
         """Install the balancers as they are by the time they are looked at."""
         self._changed.set()
-
-    def hear(self, heard: Heard) -> None:
-        """Take in what neighbours tell."""
-        self._heard = heard
-        self.refresh()
-
-    @property
-    def tasks(self) -> set[str]:
-        """The tasks that managers tell of now."""
-        return set[str]().union(*map(tasks_of, self.balancers.values()))
 
     @property
     def open_ports(self) -> Mapping[Listener, Sequence[Endpoint]]:
@@ -99,7 +92,7 @@ class Routes:
         took = await self._data_plane.try_nodes()
         return {
             node_id: tried(CLIENTS, address, took[address])
-            for node_id, address in self._heard.hosts.items()
+            for node_id, address in self.corrections.hosts.items()
             if address in took
         }
 
@@ -137,15 +130,14 @@ class Routes:
             self._changed.clear()
             if not self.told:
                 continue
-            balancers, index = self._balancers(), self.told_index
+            balancers, index = self.corrections.of(self.balancers), self.told_index
             here = Here(self._node_id, dict(self._networks), self._makes_overlays)
             if self._names is not None:
-                self._names.follow(balancers, self._heard.hosts)
-            self.http.follow(balancers, index)
+                self._names.follow(balancers, self.corrections.hosts)
+            self.http.follow(balancers.values(), index)
             both = DualStack.of(self._networks.values())
             guards = tuple(both.guarded(self.guards[key]) for key in sorted(self.guards))
-            nodes = frozenset(self._heard.nodes)
-            table = replace(routing_table(balancers, here), guards=guards, nodes=nodes)
+            table = replace(self._tables.next(balancers, here), guards=guards, nodes=self.nodes)
             closed = await self._data_plane.install(table)
             closed = {**self.http.closed, **closed, **self._closed_to_names()}
             self._log(closed, self._closed_ports or {})
@@ -153,12 +145,6 @@ class Routes:
             self._endpoints = table.endpoints
             async with self._installed:
                 self._installed.notify_all()
-
-    def _balancers(self) -> list[ServiceEndpoints]:
-        told = self.tasks
-        self._listed = told | (self._listed & self._heard.endpoints.keys())
-        heard = replace(self._heard, listed=frozenset(self._listed))
-        return corrected(self.balancers.values(), heard)
 
     def _closed_to_names(self) -> dict[tuple[str, int], str]:
         """Return why the containers of some network cannot ask here what names mean."""

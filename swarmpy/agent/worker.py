@@ -107,9 +107,12 @@ class Worker:
             )
         self._version = diff.results_in
         self._routes.told_index = max(self._routes.told_index, diff.routes_index)
+        networks = dict(self._held["networks"])
         self._take_items(diff.changed)
         for removal in diff.removed:
             self._take_away(removal)
+        if networks != self._held["networks"]:
+            self._bench.overlays.refresh()
 
     def take_left(self, task_ids: Iterable[str]) -> None:
         """No node sends these tasks anything new any more."""
@@ -130,7 +133,6 @@ class Worker:
                 self._held[table][row.id] = row
         self._routes.refresh()
         self._volumes.refresh()
-        self._bench.overlays.refresh()
         self.files_due.set()
         for task in tasks:
             if task.id in self._runners:

@@ -34,8 +34,6 @@ class Heard:
     """Nodes that are dead or have left."""
     ever: Collection[str] = frozenset()
     """Tasks that an endpoint was heard of at any time."""
-    nodes: Collection[str] = frozenset()
-    """Addresses of nodes that take what clients send with the clients' own addresses."""
     listed: Collection[str] = frozenset()
     """Tasks that managers have told of at any time: what they leave out now stays out."""
 

@@ -65,7 +65,7 @@ def gateway_of(subnet: str) -> str:
 
 def mac_of(address: str) -> str:
     """Return the MAC address of the container with this IPv4 address: every node can tell."""
-    return ":".join(f"{byte:02x}" for byte in (0x02, 0x42, *IPv4Address(address).packed))
+    return "02:42:" + bytes(map(int, address.split("."))).hex(":")
 
 
 def overlay_of(
@@ -86,23 +86,16 @@ def overlay_of(
         is_internal=network.spec.internal,
         peers=peers,
         is_encrypted=is_encrypted(network.spec),
-        keys={node: keys[node] for node in peers.values() if node in keys}
+        keys={node: keys[node] for node in set(peers.values()) if node in keys}
         if is_encrypted(network.spec)
         else {},
     )
 
 
-def peers_of(network: Network, endpoints: Iterable[GossipEndpoint], node_id: str) -> dict[str, str]:
-    """Return where the tasks of other nodes are: address -> data address of the node."""
-    subnet = IPv4Network(network.subnet)
-    return {
-        one.address: one.vxlan_address
-        for one in endpoints
-        if one.network_id == network.id
-        and one.owner_id != node_id
-        and one.vxlan_address
-        and _is_within(one.address, subnet)
-    }
+def peer_of(address: str, one: GossipEndpoint, subnet: IPv4Network, node_id: str) -> str | None:
+    """Return the data address of the other node that has an address of a network, if any has."""
+    is_peer = one.owner_id != node_id and one.vxlan_address and _is_within(address, subnet)
+    return one.vxlan_address if is_peer else None
 
 
 def held_in(network: Network, hosts: Iterable[str]) -> str:

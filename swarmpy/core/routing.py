@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from swarmpy.core.affinity import by_client
+from swarmpy.core.changes import Derived, changed_keys, patched
 from swarmpy.core.overlay import is_overlay
 from swarmpy.core.protocol import protocol_word
-from swarmpy.pb.dispatcher_pb2 import Backend, Guard, ServiceEndpoints
+from swarmpy.pb.dispatcher_pb2 import Backend, BalancerOptions, Frontend, Guard, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.types_pb2 import Protocol
 
@@ -94,53 +95,105 @@ class Here:
 NOWHERE = Here()
 
 
+class RoutingTables:
+    """One table after the other of one node; what has not changed is the same in both."""
+
+    def __init__(self) -> None:
+        self._each = Derived[str, ServiceEndpoints, RoutingTable](_part)
+        self._parts: Mapping[str, RoutingTable] = {}
+        self._table = RoutingTable()
+        self._has_rivals = False
+        """Two balancers want the same port or address."""
+
+    def next(self, balancers: Mapping[str, ServiceEndpoints], here: Here) -> RoutingTable:
+        """Return what `routing_table` does of balancers by id."""
+        old, new, table = self._parts, self._each.of(balancers, here), self._table
+        changed = changed_keys(old, new)
+        if self._has_rivals or any(_shape(old.get(key)) != _shape(new.get(key)) for key in changed):
+            table = _joined(new)
+            self._has_rivals = _size(table) < sum(map(_size, new.values()))
+        else:
+            news = _joined({key: new[key] for key in changed})
+            table = replace(
+                table,
+                endpoints=patched(table.endpoints, news.endpoints.items()),
+                virtual=patched(table.virtual, news.virtual.items()),
+                ports=patched(table.ports, news.ports.items()),
+            )
+        self._parts, self._table = new, table
+        return table
+
+
 def routing_table(balancers: Iterable[ServiceEndpoints], here: Here = NOWHERE) -> RoutingTable:
     """Return the table of one node. Of two balancers with one port the smaller id keeps it."""
+    return RoutingTables().next({one.id: one for one in balancers}, here)
+
+
+def _shape(part: RoutingTable | None) -> object:
+    """Return all of a table but who stands behind its ports and addresses."""
+    if part is None:
+        return None
+    rest = replace(part, endpoints={}, virtual={}, ports={})
+    return part.endpoints.keys(), part.virtual.keys(), part.ports.keys(), rest
+
+
+def _size(table: RoutingTable) -> int:
+    return len(table.endpoints) + len(table.virtual)
+
+
+def _joined(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
+    parts = [by_id[key] for key in sorted(by_id, reverse=True)]
     endpoints: dict[Listener, tuple[Endpoint, ...]] = {}
     virtual: dict[Virtual, tuple[str, ...]] = {}
     ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
-    own: set[str] = set()
-    by_client_on: set[Listener] = set()
-    proxied: set[Listener] = set()
-    snat: set[Listener] = set()
-    for balancer in sorted(balancers, key=lambda balancer: balancer.id):
-        for frontend in balancer.frontends:
-            if not frontend.port.published:
-                continue
-            listener = _listener(
-                frontend.port.protocol, frontend.port.published, frontend.port.address
-            )
-            if listener in endpoints:
-                continue
-            endpoints[listener] = tuple(
-                sorted(
-                    _endpoint(backend, here)
-                    for backend in frontend.backends
-                    if backend.node_id == here.node_id or not balancer.balancer.only_local
-                    for _ in range(balancer.balancer.weights.get(backend.task_id, 1))
-                )
-            )
-            if balancer.balancer.by_client:
-                by_client_on.add(listener)
-            if frontend.port.proxy_protocol:
-                proxied.add(listener)
-            if frontend.port.snat:
-                snat.add(listener)
-        for address, members in _virtual(balancer, here):
-            if balancer.balancer.ports:
-                virtual[address] = ()
-                ports.update(_ports(balancer, address, members))
-            else:
-                virtual[address] = tuple(at for at, _ in members)
-        own.update(_own(balancer, here))
+    keeper: dict[Listener, RoutingTable] = {}
+    for part in parts:
+        endpoints.update(part.endpoints)
+        virtual.update(part.virtual)
+        ports.update(part.ports)
+        keeper.update(dict.fromkeys(part.endpoints, part))
     return RoutingTable(
         endpoints,
         virtual,
-        frozenset(own),
+        frozenset(one for part in parts for one in part.own),
         ports,
-        frozenset(by_client_on),
-        frozenset(proxied),
-        frozenset(snat),
+        frozenset(one for part in parts for one in part.by_client if keeper[one] is part),
+        frozenset(one for part in parts for one in part.proxy_protocol if keeper[one] is part),
+        frozenset(one for part in parts for one in part.snat if keeper[one] is part),
+    )
+
+
+def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
+    """Return the table of a node that knows of one balancer alone."""
+    frontends = {
+        _listener(one.port.protocol, one.port.published, one.port.address): one
+        for one in reversed(balancer.frontends)
+        if one.port.published
+    }
+    virtual: dict[Virtual, tuple[str, ...]] = {}
+    ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
+    for address, members in _virtual(balancer, here):
+        virtual[address] = () if balancer.balancer.ports else tuple(at for at, _ in members)
+        ports.update(_ports(balancer, address, members))
+    return RoutingTable(
+        {key: _behind(one, balancer.balancer, here) for key, one in frontends.items()},
+        virtual,
+        frozenset(_own(balancer, here)),
+        ports,
+        frozenset(frontends if balancer.balancer.by_client else ()),
+        frozenset(key for key, one in frontends.items() if one.port.proxy_protocol),
+        frozenset(key for key, one in frontends.items() if one.port.snat),
+    )
+
+
+def _behind(frontend: Frontend, options: BalancerOptions, here: Here) -> tuple[Endpoint, ...]:
+    return tuple(
+        sorted(
+            _endpoint(backend, here)
+            for backend in frontend.backends
+            if backend.node_id == here.node_id or not options.only_local
+            for _ in range(options.weights.get(backend.task_id, 1))
+        )
     )
 
 

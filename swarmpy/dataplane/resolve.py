@@ -5,32 +5,54 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import lru_cache
+from typing import Final, TypeAlias
 
 import structlog
 
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.changes import Derived, patched
+from swarmpy.core.routing import Endpoint, Listener, RoutingTable
 
 log = structlog.get_logger()
 
 TIMEOUT_S: Final = 2.0
+Behind: TypeAlias = tuple[Endpoint, ...]
 
 
-async def resolve(endpoints: Iterable[Endpoint]) -> dict[Endpoint, str]:
-    """Return each one's address; an endpoint whose host has none now is left out."""
-    wanted = list(endpoints)
-    known = {host: await _address_of(host) for host in {endpoint.host for endpoint in wanted}}
-    return {
-        endpoint: address for endpoint in wanted if (address := known[endpoint.host]) is not None
-    }
+class Resolver:
+    """Names are looked up anew for each table; nearly all hosts are addresses."""
+
+    def __init__(self) -> None:
+        self._named = Derived[Listener, Behind, set[str]](_names)
+
+    async def resolved(self, table: RoutingTable) -> RoutingTable:
+        """Return a table with addresses alone; an endpoint whose host has none now is left out."""
+        named = self._named.of(table.endpoints)
+        found = {host: await _address_of(host) for host in set[str]().union(*named.values())}
+        news = ((listener, _at(table.endpoints[listener], found)) for listener in named)
+        return replace(table, endpoints=patched(table.endpoints, news))
+
+
+def _names(_listener: Listener, behind: Behind) -> set[str] | None:
+    return {one.host for one in behind if not _is_address(one.host)} or None
+
+
+def _at(behind: Behind, found: Mapping[str, str | None]) -> Behind:
+    return tuple(replace(one, host=at) for one in behind if (at := found.get(one.host, one.host)))
+
+
+@lru_cache(maxsize=16_384)
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 async def _address_of(host: str) -> str | None:
-    try:
-        return str(ipaddress.ip_address(host))
-    except ValueError:
-        pass
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(TIMEOUT_S):

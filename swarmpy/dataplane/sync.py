@@ -5,39 +5,29 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import TypeAlias
 
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual
+from swarmpy.core.changes import changed_keys
+from swarmpy.core.routing import Endpoint, Listener
+
+Ports: TypeAlias = Mapping[Listener, tuple[Endpoint, ...]]
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """What is in no set stays as it is; `opened`, `changed` and `closed` share no listener."""
+    """What is in neither stays as it is."""
 
-    opened: Mapping[Listener, tuple[Endpoint, ...]]
-    changed: Mapping[Listener, tuple[Endpoint, ...]]
+    due: Ports
+    """To be opened, or to lead to others."""
     closed: frozenset[Listener]
-    offered: Mapping[Virtual, tuple[str, ...]]
-    """Virtual addresses that are new, or lead to others than before."""
-    withdrawn: frozenset[Virtual]
 
 
-def difference(old: RoutingTable, new: RoutingTable) -> Difference:
+def difference(old: Ports, new: Ports) -> Difference:
     """Return the steps from `old` to `new`; the order of endpoints means nothing."""
-    opened, changed = {}, {}
-    for listener, endpoints in new.endpoints.items():
-        before = old.endpoints.get(listener)
-        if before is None:
-            opened[listener] = endpoints
-        elif Counter(before) != Counter(endpoints):
-            changed[listener] = endpoints
-    return Difference(
-        opened,
-        changed,
-        closed=frozenset(old.endpoints.keys() - new.endpoints.keys()),
-        offered={
-            address: tasks
-            for address, tasks in new.virtual.items()
-            if old.virtual.get(address) != tasks
-        },
-        withdrawn=frozenset(old.virtual.keys() - new.virtual.keys()),
-    )
+    changed = changed_keys(old, new)
+    due = {
+        one: new[one]
+        for one in changed
+        if one in new and (one not in old or Counter(old[one]) != Counter(new[one]))
+    }
+    return Difference(due, frozenset(one for one in changed if one not in new))

@@ -17,7 +17,7 @@ from swarmpy.seams import GossipPicture, Neighbour
 
 ALIVE = frozenset({GOSSIP_STATE_ALIVE, GOSSIP_STATE_SUSPECT})
 
-NOTHING = GossipPicture({}, (), 0, 0, 0, {})
+NOTHING = GossipPicture({}, {}, 0, 0, 0, {})
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Seen:
 
     _members: dict[str, _Sight] = field(default_factory=dict)
     _endpoints: dict[tuple[str, str], GossipEndpoint] = field(default_factory=dict)
-    _sorted: tuple[GossipEndpoint, ...] | None = None
+    _shown: dict[tuple[str, str], GossipEndpoint] | None = None
     _pulse: GossipPulse = field(default_factory=GossipPulse)
 
     def __len__(self) -> int:
@@ -62,7 +62,7 @@ class Seen:
             self._members.pop(node_id, None)
 
     def _change(self, changes: GossipChanges) -> None:
-        self._sorted = None
+        self._shown = None
         for endpoint in changes.put:
             self._endpoints[endpoint.network_id, endpoint.task_id] = endpoint
         for key in changes.gone:
@@ -79,14 +79,14 @@ class Seen:
 
     def picture(self, now: float) -> GossipPicture:
         """Return all of it as it is at `now`."""
-        if self._sorted is None:
-            self._sorted = tuple(self._endpoints[key] for key in sorted(self._endpoints))
+        if self._shown is None:
+            self._shown = self._endpoints.copy()
         return GossipPicture(
             members={
                 node_id: Neighbour(one.member, one.state, max(0.0, now - one.since), one.certain)
                 for node_id, one in sorted(self._members.items())
             },
-            endpoints=self._sorted,
+            endpoints=self._shown,
             table_hash=self._pulse.table_hash,
             health=self._pulse.health,
             malformed=self._pulse.malformed,

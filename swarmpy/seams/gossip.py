@@ -28,7 +28,7 @@ class GossipPicture:
 
     members: Mapping[str, Neighbour]
     """By node id, this node included. Empty until gossip runs."""
-    endpoints: tuple[GossipEndpoint, ...]
+    endpoints: Mapping[tuple[str, str], GossipEndpoint]
     """Of owners that are alive or suspect, by (network, task). Not to be changed."""
     table_hash: int
     """Equal on nodes that know the same endpoints, hidden ones too."""

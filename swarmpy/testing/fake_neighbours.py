@@ -63,14 +63,13 @@ class FakeGossip:
         self.changed.set()
         self.changed = asyncio.Event()
 
-    def visible(self) -> tuple[GossipEndpoint, ...]:
-        found = {
+    def visible(self) -> Mapping[tuple[str, str], GossipEndpoint]:
+        return {
             key: endpoint
             for one in self.states.values()
             if one.state in {GOSSIP_STATE_ALIVE, GOSSIP_STATE_SUSPECT}
             for key, endpoint in one.endpoints.items()
         }
-        return tuple(found[key] for key in sorted(found))
 
     def members(self) -> Mapping[str, Neighbour]:
         now = self.clock.monotonic()
@@ -101,7 +100,7 @@ class FakeNeighbours:
     @property
     def picture(self) -> GossipPicture:
         if not self.keys.keys:
-            return GossipPicture({}, (), 0, 0, 0, {})
+            return GossipPicture({}, {}, 0, 0, 0, {})
         gossip = self.gossip
         return GossipPicture(gossip.members(), gossip.visible(), gossip.table_hash(), 0, 0, {})
 

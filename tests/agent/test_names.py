@@ -98,18 +98,18 @@ async def test_what_cannot_be_opened_is_told_and_tried_again(scene: Scene) -> No
 
 async def test_nothing_is_said_before_managers_have_told(scene: Scene) -> None:
     scene.networks.clear()
-    scene.names.follow([], HOSTS)
+    scene.names.follow({}, HOSTS)
     scene.names.take([task(1)])
     await scene.until(lambda: scene.server.served)
     assert scene.server.books == []
 
 
 async def test_what_changes_is_told_once(scene: Scene) -> None:
-    scene.names.follow([WEB], HOSTS)
+    scene.names.follow({WEB.id: WEB}, HOSTS)
     scene.names.take([task(1)])
     await scene.until(lambda: scene.server.served)
     assert len(scene.server.books) == 1
-    scene.names.follow([], HOSTS)
+    scene.names.follow({}, HOSTS)
     await scene.until(lambda: len(scene.server.books) == 2)
     await asyncio.sleep(0.05)
     assert len(scene.server.books) == 2
@@ -144,7 +144,7 @@ async def test_tasks_are_named_where_they_can_be_reached(
     scene = Scene(address)
     scene.names.makes_overlays = spans
     scene.names.has_virtual_addresses = virtual
-    scene.names.follow([WEB], hosts)
+    scene.names.follow({WEB.id: WEB}, hosts)
     scene.names.take([task(1)])
     async with TaskGroup() as group:
         running = group.create_task(scene.names.run())

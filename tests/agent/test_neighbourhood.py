@@ -55,7 +55,7 @@ async def test_neighbours_are_told_of_tasks_while_they_run(bed: Bed) -> None:
     bed.manager.assign(task(port=80))
     bed.start_agent()
     await bed.until_state("t1", TASK_STATE_RUNNING)
-    await bed.until(lambda: [one.task_id for one in other.picture.endpoints] == ["t1"])
+    await bed.until(lambda: [one.task_id for one in other.picture.endpoints.values()] == ["t1"])
     bed.runtime.kill("t1")
     await bed.until(lambda: not other.picture.endpoints)
 

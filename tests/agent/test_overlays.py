@@ -81,7 +81,7 @@ async def test_neighbours_are_told_of_an_address_before_its_container_runs(bed: 
     bed.start_agent()
     await bed.until_state("t1", TASK_STATE_PREPARING)
     await bed.until(lambda: other.picture.endpoints)
-    [told] = other.picture.endpoints
+    [told] = other.picture.endpoints.values()
     assert (told.network_id, told.address, told.vxlan_address, told.tunnel_key) == (
         "id-net",
         "10.128.0.1",
@@ -184,7 +184,7 @@ def a_node_that_can_make_none(driver: str, *, runs: bool) -> None:
         await bed.until_state("t1", TASK_STATE_RUNNING if runs else TASK_STATE_REJECTED)
         if runs:
             assert bed.runtime.prepared["t1"].bridges == {}
-            assert [one.vxlan_address for one in other.picture.endpoints] == [""]
+            assert [one.vxlan_address for one in other.picture.endpoints.values()] == [""]
         else:
             assert "the daemon has no CAP_NET_ADMIN" in bed.manager.statuses["t1"].error
 

@@ -125,7 +125,7 @@ async def test_an_unready_pod_is_told_to_no_neighbour(bed: Bed) -> None:
     assert bed.manager.statuses["t1"].unready
 
     def is_told() -> bool:
-        return "t1" in {one.task_id for one in other.picture.endpoints}
+        return "t1" in {one.task_id for one in other.picture.endpoints.values()}
 
     assert not is_told()
     await bed.until(lambda: not bed.manager.statuses["t1"].unready)

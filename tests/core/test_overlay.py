@@ -2,12 +2,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from ipaddress import IPv4Network
 
 import pytest
 
 from swarmpy.core.heard import MESH
-from swarmpy.core.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peers_of
-from swarmpy.core.whereabouts import addresses_told, believed, found_at_start, keys_of
+from swarmpy.core.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
+from swarmpy.core.whereabouts import Whereabouts, addresses_told, found_at_start
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_HEALTHY,
     GOSSIP_HEALTH_STARTING,
@@ -83,16 +84,25 @@ def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:
     endpoints = [
         at("10.128.0.1", "n2"),
         at("10.128.0.2", "me"),
-        at("10.128.0.3", "n2", net="other"),
         at("10.128.0.4", "n3", node=""),
         at("10.9.9.9", "n2"),
         at("nonsense", "n2"),
         at("10.128.0.5", "", node="192.0.2.5"),
     ]
-    assert peers_of(allocated(), endpoints, "me") == {
-        "10.128.0.1": "192.0.2.2",
-        "10.128.0.5": "192.0.2.5",
-    }
+    peers = [peer_of(one.address, one, IPv4Network("10.128.0.0/24"), "me") for one in endpoints]
+    assert peers == ["192.0.2.2", None, None, None, None, "192.0.2.5"]
+
+
+def after(*pictures: Sequence[GossipEndpoint], dead: Sequence[str] = ()) -> Whereabouts:
+    known = Whereabouts()
+    for heard in pictures:
+        known.find(one for one in heard if not one.owner_id)
+        known.hear({(one.network_id, one.task_id): one for one in heard if one.owner_id}, dead)
+    return known
+
+
+def believed(known: Whereabouts) -> list[GossipEndpoint]:
+    return [one for there in known.networks.values() for one in there.values()]
 
 
 KNOWN = at("10.128.0.1", "n2")
@@ -123,24 +133,23 @@ def test_what_is_believed(
     states: Mapping[str, GossipState.ValueType],
     expected: Sequence[GossipEndpoint],
 ) -> None:
-    known = {(one.network_id, one.task_id): one for one in before}
-    assert list(believed(known, heard, states).values()) == expected
+    dead = [node_id for node_id, state in states.items() if state == GOSSIP_STATE_DEAD]
+    assert believed(after(before, heard, dead=dead)) == expected
 
 
 def test_an_address_that_somebody_else_has_now_is_not_where_it_was() -> None:
     moved = at("10.128.0.1", "n3")
     moved.task_id = "another"
-    known = {(KNOWN.network_id, KNOWN.task_id): KNOWN}
-    states = {"n2": GOSSIP_STATE_DEAD, "n3": GOSSIP_STATE_ALIVE}
-    assert list(believed(known, [moved], states).values()) == [moved]
+    for between in ([], [KNOWN, moved]):
+        assert believed(after([KNOWN], between, [moved], dead=["n2"])) == [moved]
+        assert believed(after([KNOWN], between, [moved], [], dead=["n2"])) == []
+    assert believed(after([KNOWN], [KNOWN, moved], [KNOWN])) == [KNOWN]
 
 
 def test_of_two_nodes_that_had_one_address_the_living_one_s_key_counts() -> None:
     dead, living = at("10.128.0.1", "n2"), at("10.128.0.2", "n3")
     dead.tunnel_key, living.tunnel_key = b"old", b"new"
-    known = {(dead.network_id, dead.task_id): dead}
-    states = {"n2": GOSSIP_STATE_DEAD, "n3": GOSSIP_STATE_ALIVE}
-    assert keys_of(believed(known, [living], states).values()) == {"192.0.2.2": b"new"}
+    assert after([dead], [living], dead=["n2"]).keys == {"192.0.2.2": b"new"}
 
 
 @pytest.mark.parametrize(

@@ -147,7 +147,7 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             StackSpec(name="shop", services=[depending("a", "b"), depending("b", "a")]),
             "goes round in a circle",
         ),
-        (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 6000000"),
+        (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 4000000"),
     ],
 )
 def test_stacks(spec: StackSpec, fault: str) -> None:

@@ -82,7 +82,7 @@ def member(
 
 
 def picture(*members: Neighbour) -> GossipPicture:
-    return GossipPicture({one.member.node_id: one for one in members}, (), 0, 0, 0, {})
+    return GossipPicture({one.member.node_id: one for one in members}, {}, 0, 0, 0, {})
 
 
 def test_a_node_that_lost_all_it_knew_finds_the_managers_that_gossip_sees(tmp_path: Path) -> None:

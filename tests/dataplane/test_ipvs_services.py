@@ -8,7 +8,7 @@ from swarmpy.core.affinity import by_client
 from swarmpy.core.routing import Listener, Virtual, VirtualPort
 from swarmpy.dataplane.ipvs.chains import CHAIN, chains
 from swarmpy.dataplane.ipvs.services import Front, Service, Step, steps, wanted
-from swarmpy.dataplane.nftables.rules import Hop, Rules
+from swarmpy.dataplane.nftables.wanted import Hop, Rules
 
 WEB, DNS = Listener("tcp", 80), Listener("udp", 53)
 A, B = ("10.5.0.1", 8080), ("10.5.0.2", 8080)

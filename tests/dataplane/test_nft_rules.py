@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from swarmpy.core.protocol import PROTOCOLS
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.dataplane.nftables.rules import Hop, Rules, changes, rules_of, whole
+from swarmpy.dataplane.nftables.rules import changes, whole
 from swarmpy.dataplane.nftables.skeleton import Options, skeleton
+from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesOf
 
 Table = dict[str, dict[str, str]]
 """Set or map -> key -> value; and "chain NAME" -> its rules, by their place."""
@@ -130,14 +131,13 @@ def test_one_change_touches_what_changed_however_large_the_table_is() -> None:
 def test_a_task_here_is_reached_at_its_own_address_and_others_at_their_nodes() -> None:
     here = Endpoint("192.0.2.1", 32768, "a", is_here=True, address="172.17.0.2", target=80)
     process = Endpoint("192.0.2.1", 40000, "b", is_here=True)
-    there = Endpoint("node2", 32768, "c")
-    lost = Endpoint("nowhere", 1, "d")
+    there = Endpoint("192.0.2.2", 32768, "c")
+    lost = Endpoint("2001:db8::2", 1, "d")
     web, dead = Listener("tcp", 80), Listener("tcp", 81)
-    rules = rules_of(
+    rules = RulesOf()(
         RoutingTable(
             {web: (here, process, there, lost), dead: (lost,)}, own=frozenset({"10.5.0.1"})
         ),
-        {process: "192.0.2.1", there: "192.0.2.2"},
     )
     assert rules.published == {
         web: (

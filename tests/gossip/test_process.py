@@ -162,7 +162,7 @@ async def test_no_packet_is_refused_while_keys_are_rotated_under_way(tmp_path: P
 
 
 def is_told(task_id: str, seen: GossipPicture) -> bool:
-    return [one.task_id for one in seen.endpoints] == [task_id]
+    return [one.task_id for one in seen.endpoints.values()] == [task_id]
 
 
 async def test_nobody_can_be_probed_before_there_is_a_process(tmp_path: Path) -> None:

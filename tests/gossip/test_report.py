@@ -99,10 +99,10 @@ def test_of_an_endpoint_only_the_last_is_told() -> None:
     pair.report.heard([EndpointChanged(endpoint(1)), EndpointHidden(key)])
     pair.report.heard([EndpointChanged(endpoint(2)), EndpointChanged(endpoint(1))])
     pair.tell()
-    assert [one.task_id for one in pair.picture().endpoints] == ["t0001", "t0002"]
+    assert [one.task_id for one in pair.picture().endpoints.values()] == ["t0001", "t0002"]
     pair.report.heard([EndpointGone(key)])
     pair.tell()
-    assert [one.task_id for one in pair.picture().endpoints] == ["t0002"]
+    assert [one.task_id for one in pair.picture().endpoints.values()] == ["t0002"]
 
 
 def test_much_is_told_in_pieces_and_what_comes_meanwhile_with_it() -> None:

@@ -6,8 +6,8 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
+from swarmpy.core.changes import changed_keys
 from swarmpy.core.http.entry import Entry, entries_of
 from swarmpy.core.http.order import Rank
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
@@ -19,8 +19,6 @@ from swarmpy.pb.http_pb2 import (
     UpstreamPool,
 )
 from swarmpy.pb.objects_pb2 import Route
-
-Row = TypeVar("Row")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +79,8 @@ class Tables:
 
     def _follow(self, rows: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]) -> None:
         """Make the entries anew of those routes that differ, or whose services do."""
-        due = _new(self._rows, rows)
-        for name in _new(self._services, services):
+        due = set(changed_keys(self._rows, rows))
+        for name in changed_keys(self._services, services):
             due |= self._led.pop(name, set())
         for row_id in due:
             for entry in self._entries.pop(row_id, ()):
@@ -129,12 +127,6 @@ def _by_name(told: Collection[ServiceEndpoints]) -> Mapping[str, ServiceEndpoint
     services = {one.name: one for one in told}
     services.update({one.name: one for one in told if one.HasField("balancer")})
     return services
-
-
-def _new(before: Mapping[str, Row], after: Mapping[str, Row]) -> set[str]:
-    """Return the keys of which the values differ."""
-    changed = {key for key, row in after.items() if before.get(key) != row}
-    return changed | (before.keys() - after.keys())
 
 
 def _proof(challenge: ServerCertificate) -> HttpRoute:

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from functools import cached_property
-from typing import NamedTuple, TypeAlias
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property, reduce
+from itertools import chain
+from operator import attrgetter, ior
+from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.dual_stack import DualStack
 from swarmpy.core.names.records import Asker
 from swarmpy.core.task_life import is_ended
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
+T = TypeVar("T")
 Subnet: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DOMAIN = "cluster.local"
@@ -31,21 +34,72 @@ class Owner(NamedTuple):
     """None: it is the service's own."""
 
 
+class Page:
+    """One service. What is found out about it serves every book that it is in."""
+
+    def __init__(self, service: ServiceEndpoints) -> None:
+        self.service = service
+        self.order = (service.HasField("balancer"), service.id)
+        self.whole = service.name.lower()
+        self.short = (namespace(service), short_name(service))
+        aliases = (alias.lower() for one in service.networks for alias in one.aliases)
+        self.others = {self.short[1], *aliases}
+
+    @cached_property
+    def askers(self) -> dict[str, Asker]:
+        """By address. Whoever stands behind a load balancer may be of another stack."""
+        service = self.service
+        members = () if service.HasField("balancer") else service.members
+        return {at: who for one in members for at, who in _asking(one.addresses, service.stack)}
+
+    @cached_property
+    def own_names(self) -> list[tuple[str, ServiceMember]]:
+        service = self.service
+        return [(name, member) for member in service.members for name in own_names(service, member)]
+
+    @cached_property
+    def owners(self) -> dict[str, Owner]:
+        service = self.service
+        return {
+            plain(one.address): Owner(service, one.network_id, member)
+            for member in service.members
+            for one in member.addresses
+        } | {
+            plain(one.virtual_address): Owner(service, one.network_id, None)
+            for one in service.networks
+            if one.virtual_address
+        }
+
+    @cached_property
+    def samples(self) -> dict[str, str]:
+        return _samples(one for member in self.service.members for one in member.addresses)
+
+
 class _Index:
     """Services by what they are called: in full, in their stack, and otherwise."""
 
-    def __init__(self) -> None:
+    def __init__(self, pages: Iterable[Page]) -> None:
         self.whole: dict[str, list[ServiceEndpoints]] = defaultdict(list)
         self.short: dict[tuple[str, str], list[ServiceEndpoints]] = defaultdict(list)
         self.other: dict[str, list[ServiceEndpoints]] = defaultdict(list)
+        self.stack: dict[str, list[ServiceEndpoints]] = defaultdict(list)
+        for page in pages:
+            self.whole[page.whole].append(page.service)
+            self.short[page.short].append(page.service)
+            self.stack[page.short[0]].append(page.service)
+            for name in page.others:
+                self.other[name].append(page.service)
 
 
 class Book:
-    """Never changes; a change of what is known makes another one. Names are in lower case."""
+    """Never changes; a change of what is known makes another one. Names are in lower case.
+
+    Nothing is found out before a question needs it: whoever makes a book has other things to do.
+    """
 
     def __init__(
         self,
-        services: Iterable[ServiceEndpoints] = (),
+        services: Iterable[ServiceEndpoints | Page] = (),
         tasks: Iterable[Task] = (),
         *,
         domain: str = DOMAIN,
@@ -54,27 +108,27 @@ class Book:
         """`services` are what the node was told of, `tasks` what runs on it."""
         self.dual_stack = dual_stack
         self.domain = domain.strip(".").lower()
-        self.services = sorted(services, key=lambda one: (one.HasField("balancer"), one.id))
+        self._given = list(services)
         self._tasks = [task for task in tasks if not is_ended(task)]
 
     @cached_property
+    def _pages(self) -> list[Page]:
+        pages = (one if isinstance(one, Page) else Page(one) for one in self._given)
+        return sorted(pages, key=attrgetter("order"))
+
+    @cached_property
+    def services(self) -> list[ServiceEndpoints]:
+        return [page.service for page in self._pages]
+
+    @cached_property
     def _index(self) -> _Index:
-        """Made for the first question: whoever makes a book has other things to do."""
-        index = _Index()
-        for service in self.services:
-            index.whole[service.name.lower()].append(service)
-            index.short[namespace(service), short_name(service)].append(service)
-            others = {short_name(service)}
-            others.update(alias.lower() for one in service.networks for alias in one.aliases)
-            for name in others:
-                index.other[name].append(service)
-        return index
+        return _Index(self._pages)
 
     # --- who asks
 
     def asker(self, network_id: str, address: str) -> Asker | None:
         """Return who asks from `address` on a network; None when nobody there can have it."""
-        known = self._askers.get(address)
+        known = self._own_askers.get(address) or self._askers.get(address)
         if known is not None:
             return known
         subnet = self.subnets.get(network_id)
@@ -83,32 +137,22 @@ class Book:
         return Asker((network_id,))
 
     @cached_property
+    def _own_askers(self) -> dict[str, Asker]:
+        stacks = {service.id: service.stack for service in self.services}
+        each = (_asking(task.addresses, stacks.get(task.service_id, "")) for task in self._tasks)
+        return dict(chain.from_iterable(each))
+
+    @cached_property
     def _askers(self) -> dict[str, Asker]:
         """Tasks of other nodes, too: one engine may run the tasks of several nodes."""
-        stacks = {service.id: service.stack for service in self.services}
-        askers: dict[str, Asker] = {}
-        for service in self.services:
-            # Whoever stands behind a load balancer may be of another stack.
-            for member in () if service.HasField("balancer") else service.members:
-                asker = Asker(tuple(one.network_id for one in member.addresses), service.stack)
-                askers.update((plain(one.address), asker) for one in member.addresses)
-        for task in self._tasks:
-            networks = tuple(one.network_id for one in task.addresses)
-            asker = Asker(networks, stacks.get(task.service_id, ""))
-            askers.update((plain(one.address), asker) for one in task.addresses)
-        return askers
+        return _joined(page.askers for page in self._pages)
 
     @cached_property
     def subnets(self) -> dict[str, Subnet]:
         """Network id -> the addresses that containers have there, as far as any is known."""
-        held = [one for task in self._tasks for one in task.addresses]
-        for service in self.services:
-            held += [one for member in service.members for one in member.addresses]
-        return {
-            one.network_id: ipaddress.ip_interface(one.address).network
-            for one in held
-            if "/" in one.address
-        }
+        samples = _samples(one for task in self._tasks for one in task.addresses)
+        samples |= _joined(page.samples for page in self._pages)
+        return {key: ipaddress.ip_interface(one).network for key, one in samples.items()}
 
     def on(self, network_id: str) -> list[ServiceEndpoints]:
         """Return the services that are on a network."""
@@ -138,7 +182,7 @@ class Book:
         return [one for one in self._index.short.get((stack, name), ()) if shared(one, asker)]
 
     def has_namespace(self, stack: str, asker: Asker) -> bool:
-        return any(namespace(one) == stack and shared(one, asker) for one in self.services)
+        return any(shared(one, asker) for one in self._index.stack.get(stack, ()))
 
     def tasks_called(self, name: str, asker: Asker) -> list[tuple[ServiceEndpoints, ServiceMember]]:
         """Return the tasks with a name of their own, those of the asker's stack before others."""
@@ -153,10 +197,9 @@ class Book:
     @cached_property
     def _own_names(self) -> dict[str, list[tuple[ServiceEndpoints, ServiceMember]]]:
         names: dict[str, list[tuple[ServiceEndpoints, ServiceMember]]] = defaultdict(list)
-        for service in self.services:
-            for member in service.members:
-                for name in own_names(service, member):
-                    names[name].append((service, member))
+        for page in self._pages:
+            for name, member in page.own_names:
+                names[name].append((page.service, member))
         return names
 
     def owner(self, address: str) -> Owner | None:
@@ -165,17 +208,21 @@ class Book:
 
     @cached_property
     def _owners(self) -> dict[str, Owner]:
-        owners: dict[str, Owner] = {}
-        for service in self.services:
-            for member in service.members:
-                for one in member.addresses:
-                    owner = Owner(service, one.network_id, member)
-                    owners.setdefault(plain(one.address), owner)
-            for network in service.networks:
-                if network.virtual_address:
-                    owner = Owner(service, network.network_id, None)
-                    owners[plain(network.virtual_address)] = owner
-        return owners
+        return _joined(page.owners for page in reversed(self._pages))
+
+
+def _asking(held: Sequence[NetworkAddress], stack: str) -> Iterator[tuple[str, Asker]]:
+    asker = Asker(tuple(one.network_id for one in held), stack)
+    return ((plain(one.address), asker) for one in held)
+
+
+def _samples(held: Iterable[NetworkAddress]) -> dict[str, str]:
+    """Return an address of each network, with its prefix length."""
+    return {one.network_id: one.address for one in held if "/" in one.address}
+
+
+def _joined(parts: Iterable[dict[str, T]]) -> dict[str, T]:
+    return reduce(ior, parts, {})
 
 
 def shared(service: ServiceEndpoints, asker: Asker) -> list[ServiceNetwork]:

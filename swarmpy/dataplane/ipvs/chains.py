@@ -11,7 +11,7 @@ from ipaddress import IPv4Address
 from typing import Final
 
 from swarmpy.core.routing import Virtual
-from swarmpy.dataplane.nftables.rules import Rules
+from swarmpy.dataplane.nftables.wanted import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
 ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))

@@ -31,7 +31,7 @@ from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.conntrack import ANY_MARK, forget_strays
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import Routes, set_sysctl
-from swarmpy.dataplane.nftables.rules import Moved, Rules, moved
+from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
 from swarmpy.errors import Unavailable
 
 OURS: Final = 0x20

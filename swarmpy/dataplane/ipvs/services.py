@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from swarmpy.core.affinity import ByClient
 from swarmpy.core.protocol import UDP
 from swarmpy.core.routing import Listener
-from swarmpy.dataplane.nftables.rules import Rules, ways
+from swarmpy.dataplane.nftables.wanted import Rules, ways
 
 IN_TURN: Final = "wrr"
 BY_CLIENT: Final = "mh"

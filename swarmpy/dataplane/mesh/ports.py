@@ -55,16 +55,14 @@ def open_port(host: str, listener: Listener) -> socket.socket:
     return sock
 
 
-def with_own_socket(listeners: Collection[Listener], host: str) -> set[Listener]:
-    """Return the listeners that need a socket: one that answers at an address among others does
+def served_by_others(listeners: Collection[Listener], host: str) -> set[Listener]:
+    """Return the listeners that need no socket: one that answers at an address among others does
     for that address alone, too, and the kernel would give that port to nobody else.
     """
     return {
         one
         for one in listeners
-        if not one.address
-        or replace(one, address="") not in listeners
-        or not _answers_at(host, one.address)
+        if one.address and replace(one, address="") in listeners and _answers_at(host, one.address)
     }
 
 

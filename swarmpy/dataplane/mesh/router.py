@@ -12,10 +12,9 @@ from typing import Final, TypeVar
 import structlog
 
 from swarmpy.core.routing import RoutingTable
-from swarmpy.dataplane.mesh.balance import SocketAddress
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.switchboard import Switchboard
-from swarmpy.dataplane.resolve import resolve
+from swarmpy.dataplane.resolve import Resolver
 from swarmpy.seams import Clock
 
 log = structlog.get_logger()
@@ -45,6 +44,7 @@ class MeshRouter:
         """Network policies, which only a kernel can enforce."""
         self._clock = clock
         self._drain_s = drain_s
+        self._resolver = Resolver()
         self._reactor = Reactor(clock)
         self._switchboard = Switchboard(self._reactor, listen_host, rng)
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
@@ -66,11 +66,8 @@ class MeshRouter:
         if guards - self._not_kept:
             log.error("policies_not_kept", policies=sorted(guards), why="no kernel rules here")
         self._not_kept = guards
-        found = await resolve({e for offered in table.endpoints.values() for e in offered})
-        addresses = {
-            endpoint: _socket_address(host, endpoint.port) for endpoint, host in found.items()
-        }
-        return await self._ask(lambda: self._switchboard.install(table, addresses))
+        resolved = await self._resolver.resolved(table)
+        return await self._ask(lambda: self._switchboard.install(resolved))
 
     async def answered(self) -> None:
         """Return once nobody waits for the answer of an endpoint that has left the table."""
@@ -119,7 +116,3 @@ class MeshRouter:
 
         self._reactor.call(respond)
         return await asyncio.wrap_future(answer)
-
-
-def _socket_address(host: str, port: int) -> SocketAddress:
-    return (host, port, 0, 0) if ":" in host else (host, port)

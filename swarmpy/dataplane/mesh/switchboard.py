@@ -6,10 +6,11 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
+from swarmpy.core.changes import without
 from swarmpy.core.protocol import TCP, UDP
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.mesh.balance import Balancer, SocketAddress
-from swarmpy.dataplane.mesh.ports import why_not, with_own_socket
+from swarmpy.dataplane.mesh.ports import served_by_others, why_not
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.tcp_listener import TcpListener
 from swarmpy.dataplane.mesh.traffic import Traffic
@@ -33,22 +34,25 @@ class Switchboard:
         self._rng = rng
         self._traffic = Traffic(reactor)
         self._ports: dict[Listener, TcpListener | UdpListener] = {}
-        self._true: dict[Listener, tuple[Endpoint, ...]] = {}
-        """What holds now: without ports that did not open and endpoints that have no address,
-        so that the next table is tried there anew."""
+        self._true: Mapping[Listener, tuple[Endpoint, ...]] = {}
+        """What holds now: without ports that did not open, so that the next table is tried there
+        anew."""
+        self._table = RoutingTable()
 
-    def install(self, table: RoutingTable, addresses: Mapping[Endpoint, SocketAddress]) -> Unopened:
-        """Make `table` true; an endpoint without an address gets nothing.
+    def install(self, table: RoutingTable) -> Unopened:
+        """Make a table true whose hosts are addresses.
 
         Returns: why, for each port that is not open now.
         """
-        own = with_own_socket(table.endpoints.keys(), self._host)
-        wanted = {one: endpoints for one, endpoints in table.endpoints.items() if one in own}
-        steps = difference(RoutingTable(self._true), RoutingTable(wanted))
+        before, self._table = self._table, table
+        wanted = without(
+            dict(table.endpoints), served_by_others(table.endpoints.keys(), self._host)
+        )
+        steps = difference(self._true, wanted)
         for listener in steps.closed:
             self._close(listener)
         unopened: Unopened = {}
-        for listener, endpoints in {**steps.changed, **steps.opened}.items():
+        for listener, endpoints in steps.due.items():
             if listener.protocol not in CARRIED:
                 unopened[listener.protocol, listener.port] = (
                     f"port {listener.port}/{listener.protocol} needs kernel rules, which this node "
@@ -56,41 +60,41 @@ class Switchboard:
                 )
                 continue
             try:
-                self._offer(listener, tuple(e for e in endpoints if e in addresses), addresses)
+                self._offer(listener, endpoints)
             except OSError as error:
                 unopened[listener.protocol, listener.port] = why_not(listener, self._host, error)
-        for listener, port in self._ports.items():
-            port.balancer.by_client = listener in table.by_client
-            port.balancer.tells_client = listener in table.proxy_protocol
+        turned = (before.by_client ^ table.by_client) | (
+            before.proxy_protocol ^ table.proxy_protocol
+        )
+        for listener in (*steps.due, *turned):
+            if (port := self._ports.get(listener)) is not None:
+                port.balancer.by_client = listener in table.by_client
+                port.balancer.tells_client = listener in table.proxy_protocol
+        self._true = without(wanted, [one for one in steps.due if one not in self._ports])
         return unopened
 
     def owes_answers(self) -> bool:
         """Say whether a client waits for somebody who gets no new ones."""
-        offered = {endpoint for endpoints in self._true.values() for endpoint in endpoints}
-        return any(endpoint not in offered for endpoint in self._traffic.awaited())
+        awaited = set(self._traffic.awaited())
+        return bool(awaited and awaited.difference(*self._true.values()))
 
     def drain(self, when_idle: Callable[[], None]) -> None:
         """Close every port; call `when_idle` once the last connection has ended."""
         for listener in list(self._ports):
             self._close(listener)
+        self._true = {}
         self._traffic.when_idle(when_idle)
 
     def abort(self) -> None:
         """End what is still carried."""
         self._traffic.abort()
 
-    def _offer(
-        self,
-        listener: Listener,
-        offered: tuple[Endpoint, ...],
-        addresses: Mapping[Endpoint, SocketAddress],
-    ) -> None:
+    def _offer(self, listener: Listener, offered: tuple[Endpoint, ...]) -> None:
         """Send new connections to exactly these; open the port if need be. Raises OSError."""
         port = self._ports.get(listener)
         if port is None:
             port = self._ports[listener] = self._open(listener)
-        port.balancer.set_endpoints(offered, addresses)
-        self._true[listener] = offered
+        port.balancer.set_endpoints(offered, {one: _socket_address(one) for one in offered})
         try:
             port.refresh()
         except OSError:
@@ -105,4 +109,7 @@ class Switchboard:
 
     def _close(self, listener: Listener) -> None:
         self._ports.pop(listener).close()
-        del self._true[listener]
+
+
+def _socket_address(one: Endpoint) -> SocketAddress:
+    return (one.host, one.port, 0, 0) if ":" in one.host else (one.host, one.port)

@@ -10,12 +10,6 @@ from swarmpy.core.routing import Listener, Virtual, VirtualPort
 from swarmpy.dataplane.nftables.skeleton import TABLE
 
 K = TypeVar("K", Listener, Virtual, VirtualPort)
-V = TypeVar("V")
-
-
-def changed_keys(old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
-    """Return the keys that stand for something else than before, in order."""
-    return sorted({key for key, _ in old.items() ^ new.items()})
 
 
 def way(slots: Sized) -> str:
@@ -35,7 +29,8 @@ def new_ways(
 ) -> Collection[str]:
     """Return the ways for which there may be no chain yet."""
     wanted = {way(new[one]) for one in changed if new.get(one)}
-    return sorted(wanted - {way(value) for value in old.values()}) if wanted else ()
+    unlike = dict(zip(map(len, old.values()), old.values(), strict=True)) if wanted else {}
+    return sorted(wanted - set(map(way, unlike.values())))
 
 
 def chain(name: str, rules: Iterable[str]) -> Iterator[str]:

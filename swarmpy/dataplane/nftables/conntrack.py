@@ -20,8 +20,8 @@ from typing import Final
 from swarmpy.core.protocol import OF_NUMBER, SCTP, TCP, UDP
 from swarmpy.core.routing import Listener, VirtualPort
 from swarmpy.dataplane.nftables.netlink import NESTED, Message, Netlink, attribute, attributes
-from swarmpy.dataplane.nftables.rules import Moved, Rules
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
+from swarmpy.dataplane.nftables.wanted import Moved, Rules
 
 ANY_MARK: Final = 0
 _GET: Final = (1 << 8) | 1  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 import structlog
 
-from swarmpy.dataplane.nftables.libnftables import Libnftables
+from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
+from swarmpy.dataplane.nftables.netlink import Netlink
 
 log = structlog.get_logger()
 
@@ -17,20 +19,16 @@ class KeptTable:
     def __init__(
         self,
         name: str,
-        nft: Libnftables,
-        generation: Callable[[], int],
-        run: Callable[[str], object] | None = None,
+        netfilter: Callable[[], AbstractContextManager[Netlink]],
+        run: Callable[[str], object],
     ) -> None:
-        """`generation` asks for the number that every change of a rule raises; `run` is how
-        commands are run by whoever counts with it, else `nft` does.
-        """
+        """`netfilter` lends a way to ask the kernel, `run` gives it commands."""
         self._name = name
-        self._nft = nft
-        self._generation = generation
-        self._run = run or nft.run
+        self._netfilter = netfilter
+        self._run = run
         self._written: str | None = None
         """What was written last; None: not known."""
-        self._listing = ""
+        self._fingerprint = 0
         self._right_at: int | None = None
         """Generation of the kernel's rules at which it was certain to be as it should."""
 
@@ -40,17 +38,20 @@ class KeptTable:
             return
         self._written = None
         self._run(commands)
-        self._listing = self._nft.listing(self._name)
+        with self._netfilter() as netfilter:
+            self._fingerprint = fingerprint(netfilter, self._name)
         self._written = commands
 
     def mend(self) -> bool:
         """Return whether somebody had changed it."""
-        commands, now = self._written, self._generation()
-        if commands is None or now == self._right_at:
+        commands = self._written
+        if commands is None:
             return False
-        if self._nft.listing(self._name) == self._listing:
-            self._right_at = now
-            return False
+        with self._netfilter() as netfilter:
+            now = generation(netfilter)
+            if now == self._right_at or fingerprint(netfilter, self._name) == self._fingerprint:
+                self._right_at = now
+                return False
         self._written = None
         self.write(commands)
         log.warning("rules_put_back", table=self._name)

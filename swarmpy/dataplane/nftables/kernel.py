@@ -6,18 +6,21 @@ Everything here blocks and belongs to one thread.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import nullcontext
 from typing import Final
 
 import structlog
 
 from swarmpy.dataplane.nftables import firewall, guards
 from swarmpy.dataplane.nftables.conntrack import forget_strays, forget_unanswered
+from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.kept_table import KeptTable
-from swarmpy.dataplane.nftables.libnftables import Libnftables, generation
+from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import Routes, set_sysctl
-from swarmpy.dataplane.nftables.rules import Moved, Rules, changes, moved, removal, whole
+from swarmpy.dataplane.nftables.rules import changes, removal, whole
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
+from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
 from swarmpy.dataplane.nftables.ways import Ways
 from swarmpy.errors import Unavailable
 
@@ -48,11 +51,11 @@ class Kernel:
         self._bridges: set[str] = set()
         self._moved = Moved()
         """Since `settle`."""
-        self._guards = KeptTable(guards.TABLE, self._nft, self._generation, self._run)
+        self._guards = KeptTable(guards.TABLE, lambda: nullcontext(self._netfilter), self._run)
         self._right_at = UNKNOWN
         """Generation of the kernel's rules at which ours were certain to be as they should."""
-        self._listing: str | None = None
-        """Our table as it was then; None when nobody has looked."""
+        self._fingerprint: int | None = None
+        """Of our table as it was then; None when nobody has looked."""
 
     def _open_ways(self) -> bool:
         try:
@@ -82,13 +85,15 @@ class Kernel:
             firewall.let_through()
             self._write_whole(rules)
         else:
-            wanted, had = _addresses(rules), _addresses(before)
+            news = moved(before, rules)
+            had = {one.address for one in news.virtual if one in before.virtual}
+            wanted = {one.address for one in news.virtual if one in rules.virtual}
             self._routes.stop_answering(had - wanted)
             commands = changes(before, rules)
             if commands:
                 self._run(commands)
             self._routes.answer(wanted - had)
-            self._moved = self._moved.and_also(moved(before, rules))
+            self._moved = self._moved.and_also(news)
         self._true = rules
 
     def settle(self) -> None:
@@ -157,19 +162,19 @@ class Kernel:
         after = self._generation()
         alone = after == before + 1 and (anew or before == self._right_at)
         self._right_at = after if alone else UNKNOWN
-        self._listing = None
+        self._fingerprint = None
 
     def _mend(self, rules: Rules) -> bool:
         """Compare our table with what it was when it was right, if any rule anywhere changed."""
         now = self._generation()
-        if now == self._right_at and self._listing is not None:
+        if now == self._right_at and self._fingerprint is not None:
             return False
         firewall.let_through()
-        now, listing = self._generation(), self._nft.listing(TABLE)
-        if now == self._right_at or listing == self._listing:
-            self._right_at, self._listing = now, listing
+        now, found = self._generation(), fingerprint(self._netfilter, TABLE)
+        if now == self._right_at or found == self._fingerprint:
+            self._right_at, self._fingerprint = now, found
             return False
-        somebody_changed_it = self._listing is not None
+        somebody_changed_it = self._fingerprint is not None
         self._write_whole(rules)
         if somebody_changed_it:
             log.warning("rules_put_back", table=TABLE)

@@ -10,13 +10,9 @@ import errno
 import os
 from typing import Final
 
-from swarmpy.dataplane.nftables.netlink import Message, Netlink, attributes
 from swarmpy.errors import Unavailable
 
 LIBRARY: Final = "libnftables.so.1"
-
-_NFT_MSG_GETGEN: Final = (10 << 8) | 16  # NFNL_SUBSYS_NFTABLES, linux/netfilter/nf_tables.h
-_NFTA_GEN_ID: Final = 1
 
 
 class Libnftables:
@@ -52,17 +48,3 @@ class Libnftables:
                 raise Unavailable("nftables needs root, or the capability CAP_NET_ADMIN")
             raise Unavailable(f"nftables refused a change: {first}")
         return bytes(printed).decode(errors="replace")
-
-    def listing(self, table: str) -> str:
-        """Return a table as the kernel has it; "" when there is none. Raises as `run`."""
-        tables = self.run("list tables").splitlines()
-        return self.run(f"list table {table}") if f"table {table}" in tables else ""
-
-
-def generation(netfilter: Netlink) -> int:
-    """Return a number that every change of any rule in this network namespace raises.
-
-    Raises OSError.
-    """
-    answer = netfilter.ask(Message(_NFT_MSG_GETGEN, 0, bytes(4)))
-    return int.from_bytes(attributes(answer[4:])[_NFTA_GEN_ID], "big")

@@ -24,6 +24,7 @@ F_CREATE: Final = 0x400
 NESTED: Final = 0x8000
 
 _HEADER: Final = struct.Struct("=IHHII")
+_ATTRIBUTE: Final = struct.Struct("=HH")
 _ERROR: Final = 2
 _DONE: Final = 3
 _RECEIVE_BYTES: Final = 1 << 18
@@ -121,18 +122,21 @@ class Netlink:
 
 def attribute(kind: int, value: bytes) -> bytes:
     padding = bytes(_aligned(len(value)) - len(value))
-    return struct.pack("=HH", 4 + len(value), kind) + value + padding
+    return _ATTRIBUTE.pack(4 + len(value), kind) + value + padding
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Return kind -> value."""
-    found: dict[int, bytes] = {}
-    offset = 0
-    while offset + 4 <= len(data):
-        length, kind = struct.unpack_from("=HH", data, offset)
-        found[kind & ~NESTED] = data[offset + 4 : offset + length]
-        offset += _aligned(max(length, 4))
-    return found
+    return dict(each_of(data))
+
+
+def each_of(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the kind and the value of each attribute."""
+    offset, last = 0, len(data) - 4
+    while offset <= last:
+        length, kind = _ATTRIBUTE.unpack_from(data, offset)
+        yield kind & ~NESTED, data[offset + 4 : offset + length]
+        offset += _aligned(length) or 4
 
 
 def _aligned(length: int) -> int:

@@ -16,14 +16,15 @@ from typing import Final, Protocol, TypeVar
 
 import structlog
 
+from swarmpy.core.changes import without
 from swarmpy.core.routing import RoutingTable
 from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.kernel import Kernel
 from swarmpy.dataplane.nftables.node_marks import others
 from swarmpy.dataplane.nftables.reach import Reach
-from swarmpy.dataplane.nftables.rules import Rules, rules_of
 from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
-from swarmpy.dataplane.resolve import resolve
+from swarmpy.dataplane.nftables.wanted import Rules, RulesOf
+from swarmpy.dataplane.resolve import Resolver
 from swarmpy.errors import Unavailable
 from swarmpy.seams import Clock
 from swarmpy.task_group import TaskGroup
@@ -32,7 +33,7 @@ log = structlog.get_logger()
 
 KEEP_EVERY_S: Final = 3.0
 """How soon what somebody removed is back. A look costs a message to the kernel while no rule on
-the machine changes, and a listing of our table when one did."""
+the machine changes, and a fingerprint of our table when one did."""
 SETTLE_S: Final = 0.2
 """After a change, until the bridges are looked at: several changes come close together."""
 
@@ -80,6 +81,8 @@ class NftablesRouter:
         self._written = asyncio.Event()
         self._table: RoutingTable | None = None
         """What is to be true, without ports that others hold."""
+        self._resolver = Resolver()
+        self._rules_of = RulesOf()
         self._reach = Reach(clock)
 
     @property
@@ -101,17 +104,14 @@ class NftablesRouter:
         Returns: (protocol, port) -> why, for each port that could not be opened here.
         """
         async with self._lock:
+            table = await self._resolver.resolved(table)
             table, no_sctp = await self._do(partial(self._sctp.hold, table))
             behind = replace(table, endpoints=without_sctp(table.endpoints))
             if self.keeps_policies:
                 behind = replace(behind, guards=())
             closed = {**await self._mesh.install(behind), **no_sctp}
-            ours = {
-                listener: endpoints
-                for listener, endpoints in table.endpoints.items()
-                if (listener.protocol, listener.port) not in closed
-            }
-            self._table = replace(table, endpoints=ours)
+            taken = [o for o in table.endpoints if (o.protocol, o.port) in closed] if closed else []
+            self._table = replace(table, endpoints=without(table.endpoints, taken))
             await self._write()
         self._written.set()
         return closed
@@ -188,12 +188,9 @@ class NftablesRouter:
     async def _write(self) -> None:
         assert self._kernel is not None, "a table was installed before start()"
         assert self._table is not None, "only what was installed is written"
-        endpoints = {one for offered in self._table.endpoints.values() for one in offered}
-        found = await resolve(one for one in endpoints if not one.address)
-        addresses = {one: host for one, host in found.items() if ":" not in host}
         self._reach.nodes = others(self._table.nodes, self._node)
         ways = self._reach.nodes, self._reach.answering
-        rules, kernel = rules_of(self._table, addresses, *ways), self._kernel
+        rules, kernel = self._rules_of(self._table, *ways), self._kernel
         try:
             await self._do(lambda: kernel.write(rules))
         except (Unavailable, OSError) as error:

@@ -24,6 +24,7 @@ from swarmpy.dataplane.nftables.netlink import (
     Message,
     Netlink,
     attribute,
+    attributes,
 )
 from swarmpy.errors import Unavailable
 
@@ -32,7 +33,8 @@ PROTOCOL: Final = 83
 TABLE_LOCAL: Final = 255
 RTN_LOCAL: Final = 2
 SCOPE_HOST: Final = 254
-_NEW_ROUTE, _DELETE_ROUTE = 24, 25
+_NEW_ROUTE, _DELETE_ROUTE, _GET_ROUTE = 24, 25, 26
+_HEADER_BYTES: Final = 12
 _RTA_DESTINATION, _RTA_INTERFACE = 1, 4
 PROC: Final = Path("/proc/sys/net")
 
@@ -51,13 +53,12 @@ class Routes:
 
     def answered(self) -> set[str]:
         """Return the addresses that we made this machine answer for."""
-        with refusals():
-            routes = self._netlink.get_routes(family=socket.AF_INET, table=TABLE_LOCAL)
-            return {
-                str(route.get_attr("RTA_DST"))
-                for route in routes
-                if int(route["proto"]) == PROTOCOL
-            }
+        asked = Message(_GET_ROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
+        return {
+            socket.inet_ntoa(attributes(route[_HEADER_BYTES:])[_RTA_DESTINATION])
+            for route in self._quick.listed(asked)
+            if route[4:6] == bytes([TABLE_LOCAL, PROTOCOL])
+        }
 
     def answer(self, addresses: Iterable[str]) -> None:
         """Answer for these too."""

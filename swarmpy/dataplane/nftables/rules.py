@@ -15,15 +15,13 @@ connection comes here: what is open goes on as it began.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterator
 
-from swarmpy.core.affinity import ByClient, by_client
+from swarmpy.core.changes import changed_keys
 from swarmpy.core.protocol import PROTOCOLS
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.routing import Listener
 from swarmpy.dataplane.nftables.commands import (
     chain,
-    changed_keys,
     chosen,
     elements,
     new_ways,
@@ -39,111 +37,7 @@ from swarmpy.dataplane.nftables.skeleton import (
     skeleton,
 )
 from swarmpy.dataplane.nftables.virtual_ports import port_steps
-from swarmpy.pb.dispatcher_pb2 import Guard
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Hop:
-    """Where a connection to a published port is sent."""
-
-    address: str
-    port: int
-    is_own: bool
-    """The address is a task's on this node: the answer comes back this way by itself."""
-
-
-@dataclass(frozen=True, slots=True)
-class Rules:
-    """What the kernel is to do. A port that nobody stands behind is not in it."""
-
-    published: Mapping[Listener, tuple[Hop, ...]] = field(default_factory=dict)
-    virtual: Mapping[Virtual, tuple[str, ...]] = field(default_factory=dict)
-    own: frozenset[str] = frozenset()
-    """Addresses of this node's tasks."""
-    ports: Mapping[VirtualPort, tuple[tuple[str, int], ...]] = field(default_factory=dict)
-    """Of virtual addresses that lead nowhere else, and of `external`."""
-    external: frozenset[str] = frozenset()
-    """Addresses at which some ports are published, and others are not."""
-    guards: tuple[Guard, ...] = ()
-    """Kept in a table of their own."""
-    snat: frozenset[Listener] = frozenset()
-    """Whose tasks see this node in place of the client."""
-    nodes: frozenset[str] = frozenset()
-    """Addresses of others that may send what clients ask with the clients' own addresses."""
-    answering: frozenset[str] = frozenset()
-    """Those of them that get it so from here."""
-
-
-@dataclass(frozen=True, slots=True)
-class Moved:
-    """What leads to others than before: flows may still go where it led then."""
-
-    virtual: frozenset[Virtual] = frozenset()
-    ports: frozenset[VirtualPort] = frozenset()
-    listeners: frozenset[Listener] = frozenset()
-
-    def and_also(self, other: Moved) -> Moved:
-        return Moved(
-            self.virtual | other.virtual,
-            self.ports | other.ports,
-            self.listeners | other.listeners,
-        )
-
-
-def rules_of(
-    table: RoutingTable,
-    addresses: Mapping[Endpoint, str],
-    nodes: frozenset[str] = frozenset(),
-    answering: frozenset[str] = frozenset(),
-) -> Rules:
-    """Return the rules for a table; `addresses` are the IPv4 addresses of the endpoints' hosts.
-    The rest is as in `Rules`.
-
-    A port behind which nobody stands whose address is known is left to whoever listens on it; so
-    are those of IPv6, and those whose tasks are told who asks.
-    """
-    published: dict[Listener, tuple[Hop, ...]] = {}
-    for listener, endpoints in table.endpoints.items():
-        if listener in table.proxy_protocol or ":" in listener.address:
-            continue
-        hops = [(hop, one) for one in endpoints if (hop := _hop(one, addresses)) is not None]
-        if listener in table.by_client and hops:
-            published[listener] = _by_client(dict(hops))
-        elif hops:
-            published[listener] = tuple(sorted(hop for hop, _ in hops))
-    own = {hop.address for hops in published.values() for hop in hops if hop.is_own}
-    external = {one: published.pop(one) for one in list(published) if one.address}
-    ports = {VirtualPort(o.address, replace(o, address="")): ways(h) for o, h in external.items()}
-    return Rules(
-        published,
-        table.virtual,
-        table.own | own,
-        {**table.ports, **ports},
-        frozenset(one.address for one in external),
-        table.guards,
-        table.snat,
-        nodes,
-        answering & nodes,
-    )
-
-
-def ways(hops: tuple[Hop, ...]) -> tuple[tuple[str, int], ...]:
-    """Return where they lead, spread as they are."""
-    leads = ((hop.address, hop.port) for hop in hops)
-    return ByClient(leads) if isinstance(hops, ByClient) else tuple(leads)
-
-
-def _by_client(hops: Mapping[Hop, Endpoint]) -> tuple[Hop, ...]:
-    """Return the hops by client; other nodes have others for the same tasks."""
-    return by_client(hops, lambda hop: hops[hop].task_id)
-
-
-def _hop(endpoint: Endpoint, addresses: Mapping[Endpoint, str]) -> Hop | None:
-    if endpoint.address:
-        return Hop(endpoint.address, endpoint.target, is_own=True)
-    if endpoint not in addresses:
-        return None
-    return Hop(addresses[endpoint], endpoint.port, is_own=False)
+from swarmpy.dataplane.nftables.wanted import Rules
 
 
 def whole(rules: Rules, options: Options) -> str:
@@ -159,15 +53,6 @@ def changes(old: Rules, new: Rules) -> str:
     return "\n".join(lines) + "\n" if lines else ""
 
 
-def moved(old: Rules, new: Rules) -> Moved:
-    """Return what leads to others than before."""
-    return Moved(
-        frozenset(changed_keys(old.virtual, new.virtual)),
-        frozenset(changed_keys(old.ports, new.ports)),
-        frozenset(changed_keys(old.published, new.published)),
-    )
-
-
 def removal() -> str:
     """Return the commands after which nothing of ours is there."""
     return f"add table {TABLE}\ndelete table {TABLE}\n"
@@ -181,7 +66,6 @@ def _steps(old: Rules, new: Rules) -> Iterator[str]:
     yield from to_nodes(old.answering, new.answering)
     yield from elements("delete", "external", sorted(old.external - new.external))
     yield from elements("add", "external", sorted(new.external - old.external))
-    yield from _networks(_subnets(old), _subnets(new))
     yield from _virtual_addresses(old, new)
     yield from port_steps(old.ports, new.ports)
     yield from _published(old, new)
@@ -218,6 +102,10 @@ def _networks(old: set[str], new: set[str]) -> Iterator[str]:
 
 def _virtual_addresses(old: Rules, new: Rules) -> Iterator[str]:
     changed = changed_keys(old.virtual, new.virtual)
+    gone = [one.address for one in changed if one not in new.virtual]
+    added = [one.address for one in changed if one not in old.virtual]
+    if gone or added:
+        yield from _networks(_subnets(old), _subnets(new))
     for by in new_ways(changed, old.virtual, new.virtual):
         yield from chain(f"virtual/{by}", [f"dnat to ip daddr . {chosen(by)} map @tasks"])
     yield from elements("delete", "virtual", (v.address for v in changed if old.virtual.get(v)))
@@ -226,8 +114,6 @@ def _virtual_addresses(old: Rules, new: Rules) -> Iterator[str]:
         "tasks",
         (f"{v.address} . {slot}" for v in changed for slot, _ in enumerate(old.virtual.get(v, ()))),
     )
-    gone = (one.address for one in changed if one not in new.virtual)
-    added = (one.address for one in changed if one not in old.virtual)
     yield from elements("delete", "virtual_addresses", gone)
     yield from elements("add", "virtual_addresses", added)
     yield from elements(

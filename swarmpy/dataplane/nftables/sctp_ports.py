@@ -12,9 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from swarmpy.core.changes import without
 from swarmpy.core.protocol import SCTP
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable
-from swarmpy.dataplane.mesh.ports import open_port, why_not, with_own_socket
+from swarmpy.dataplane.mesh.ports import open_port, served_by_others, why_not
 
 CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 EVERYWHERE: Final = "0.0.0.0"  # noqa: S104  rules are for IPv4
@@ -37,7 +38,7 @@ class SctpPorts:
         """
         published = [one for one in table.endpoints if one.protocol == SCTP]
         virtual = [one.listener for one in table.ports if one.listener.protocol == SCTP]
-        held = with_own_socket(published, self._host)
+        held = set(published) - served_by_others(published, self._host)
         for listener in self._held.keys() - held:
             self._held.pop(listener).close()
         if not published and not virtual:
@@ -81,5 +82,5 @@ class SctpPorts:
 
 def without_sctp(
     endpoints: Mapping[Listener, tuple[Endpoint, ...]],
-) -> dict[Listener, tuple[Endpoint, ...]]:
-    return {one: behind for one, behind in endpoints.items() if one.protocol != SCTP}
+) -> Mapping[Listener, tuple[Endpoint, ...]]:
+    return without(endpoints, [one for one in endpoints if one.protocol == SCTP])

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
+from swarmpy.core.changes import changed_keys
 from swarmpy.core.protocol import PROTOCOLS
 from swarmpy.core.routing import VirtualPort
 from swarmpy.dataplane.nftables.commands import (
     chain,
-    changed_keys,
     chosen,
     elements,
     new_ways,

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv6Interface
 from typing import TypeAlias
 
+from swarmpy.core.changes import changed_keys
 from swarmpy.core.dual_stack import twin_in
 from swarmpy.core.overlay import OverlayNetwork, mac_of
 
@@ -223,6 +224,17 @@ def difference(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[A
         is_new = is_new or isinstance(step, MakeVxlan)
         yield step
     yield from _peer_steps(Installed() if is_new else installed, wanted)
+
+
+def moves(before: Mapping[str, str], wanted: Wanted) -> Iterator[Action]:
+    """Yield the steps for a network that is as it is wanted, but for having these peers."""
+    for address in changed_keys(before, wanted.peers):
+        ipv6 = wanted.ipv6_of(address)
+        if address in wanted.peers:
+            yield AddPeer(wanted.vxlan_id, address, wanted.peers[address], ipv6)
+        else:
+            for one in filter(None, (address, ipv6)):
+                yield RemovePeer(wanted.vxlan_id, one, mac_of(address))
 
 
 def _bridge_steps(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:

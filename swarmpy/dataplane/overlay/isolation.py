@@ -17,7 +17,7 @@ from typing import Final
 import structlog
 
 from swarmpy.dataplane.nftables.kept_table import KeptTable
-from swarmpy.dataplane.nftables.libnftables import Libnftables, generation
+from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
 from swarmpy.dataplane.overlay.difference import INTERNAL_GROUP
@@ -95,11 +95,11 @@ class Isolation:
     def _open(self) -> Mapping[str, KeptTable]:
         with inside(self._netns):
             nft = Libnftables()
-        return {one: KeptTable(table_of(one), nft, self._generation) for one in EXCEPTIONS}
+        return {one: KeptTable(table_of(one), self._netfilter, nft.run) for one in EXCEPTIONS}
 
-    def _generation(self) -> int:
-        with inside(self._netns), contextlib.closing(Netlink(NETFILTER)) as netfilter:
-            return generation(netfilter)
+    def _netfilter(self) -> contextlib.closing[Netlink]:
+        with inside(self._netns):
+            return contextlib.closing(Netlink(NETFILTER))
 
 
 def isolation_fault(netns: str | None = None) -> str:

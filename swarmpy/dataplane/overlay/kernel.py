@@ -1,9 +1,4 @@
-"""Reads and changes the kernel's interfaces and entries, by netlink.
-
-Facts about pyroute2 0.9.7: `fdb("replace")` sets neither flags nor state by itself, and what it
-is given wrongly is accepted and means something else. A bridge's own entry must be `NOARP`:
-`PERMANENT` would say that the address is the bridge's, which then swallows the frames.
-"""
+"""Reads and changes the kernel's interfaces and entries, by netlink."""
 
 from __future__ import annotations
 
@@ -17,10 +12,10 @@ from typing import Any, Self
 
 from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.rtnl import rt_scope
-from pyroute2.netlink.rtnl.ndmsg import NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT
 
-from swarmpy.core.overlay import mac_of
+from swarmpy.dataplane.nftables.netlink import ROUTE, Netlink
 from swarmpy.dataplane.nftables.routes import mtu_of, set_sysctl
+from swarmpy.dataplane.overlay import entries
 from swarmpy.dataplane.overlay.difference import (
     INTERNAL_GROUP,
     VXLAN_PORT,
@@ -39,6 +34,7 @@ from swarmpy.dataplane.overlay.difference import (
     owner_of,
     vxlan_name,
 )
+from swarmpy.dataplane.overlay.entries import Entries
 from swarmpy.dataplane.overlay.namespace import inside, place_of
 
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
@@ -56,7 +52,7 @@ GONE = frozenset({errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL})
 
 
 class Kernel:
-    """One netlink socket; blocks. NetlinkError tells of what the kernel refuses."""
+    """Blocks. NetlinkError or OSError tells of what the kernel refuses."""
 
     def __init__(self, node_id: str, tunnel: str, netns: str | None = None) -> None:
         """`netns` is another network namespace than this thread's, by name; `tunnel` the one
@@ -67,12 +63,15 @@ class Kernel:
         self._tunnel = tunnel
         with inside(netns):
             self._route = IPRoute()
+            self._quick = Netlink(ROUTE)
+        self._pairs: dict[int, tuple[int, int]] = {}
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self._route.close()
+        self._quick.close()
 
     # Reading
 
@@ -100,36 +99,10 @@ class Kernel:
             if name[:3] in {"swb", "swx"} and number.isdigit():
                 of_id = links.setdefault(int(number), {})
                 of_id[name[:3]] = one["index"], self._link(one, names)
-        entries = list(self._route.fdb("dump")) if links else []
-        return {
-            vxlan_id: self._of_one(of_id, [e for e in entries if _concerns(e, of_id)])
-            for vxlan_id, of_id in links.items()
-        }
-
-    def _of_one(self, links: dict[str, tuple[int, Link]], entries: list[Any]) -> Installed:
-        bridge_index, bridge = links.get("swb", (0, None))
-        _, vxlan = links.get("swx", (0, None))
-        return Installed(
-            bridge=bridge,
-            vxlan=vxlan,
-            neighbours=dict(self._neighbours(bridge_index)) if bridge_index else {},
-            forwarding=frozenset(
-                str(one.get_attr("NDA_LLADDR"))
-                for one in entries
-                if one.get_attr("NDA_MASTER") and one["state"] == NUD_NOARP
-            ),
-            tunnels={
-                str(one.get_attr("NDA_LLADDR")): str(one.get_attr("NDA_DST"))
-                for one in entries
-                if one.get_attr("NDA_DST")
-            },
-        )
-
-    def _neighbours(self, index: int) -> Iterator[tuple[str, str]]:
-        for family in FAMILIES:
-            for one in self._route.get_neighbours(family=family, ifindex=index):
-                if one["ifindex"] == index and one["state"] & NUD_PERMANENT:
-                    yield str(one.get_attr("NDA_DST")), str(one.get_attr("NDA_LLADDR"))
+        found = {index: Entries({}, set(), {}) for of in links.values() for index, _ in of.values()}
+        if found:
+            entries.read(self._quick, found)
+        return {vxlan_id: _installed(of_id, found) for vxlan_id, of_id in links.items()}
 
     def _link(self, message: Any, names: dict[int, str]) -> Link:
         info = message.get_attr("IFLA_LINKINFO")
@@ -169,6 +142,8 @@ class Kernel:
 
     def do(self, action: Action) -> None:
         """Take one step; to take it again does no harm."""
+        if not isinstance(action, AddPeer | RemovePeer):
+            self._pairs.clear()
         match action:
             case RemoveLink(name):
                 index = self._index(name)
@@ -186,10 +161,17 @@ class Kernel:
                 self._mend_vxlan(wanted)
             case MendVxlan(wanted):
                 self._mend_vxlan(wanted)
-            case AddPeer(vxlan_id, address, node, ipv6):
-                self._add_peer(vxlan_id, address, node, ipv6)
-            case RemovePeer(vxlan_id, address, mac):
-                self._remove_peer(vxlan_id, address, mac)
+            case AddPeer(vxlan_id):
+                self._quick.do(entries.additions(action, *self._pair(vxlan_id)))
+            case RemovePeer(vxlan_id):
+                self._quick.do(entries.removals(action, *self._pair(vxlan_id)), may_be_gone=True)
+
+    def _pair(self, vxlan_id: int) -> tuple[int, int]:
+        """Return the numbers of an overlay's bridge and VXLAN device."""
+        if vxlan_id not in self._pairs:
+            bridge, vxlan = bridge_name(vxlan_id), vxlan_name(vxlan_id)
+            self._pairs[vxlan_id] = self._index(bridge), self._index(vxlan)
+        return self._pairs[vxlan_id]
 
     def _mac(self, wanted: Wanted) -> str:
         """Return a MAC address of this node's alone, which no container has."""
@@ -251,30 +233,20 @@ class Kernel:
         self._route.brport("set", index=index, **QUIET)
         self._route.link("set", index=index, state="up")
 
-    def _add_peer(self, vxlan_id: int, address: str, node: str, ipv6: str) -> None:
-        bridge, vxlan = self._index(bridge_name(vxlan_id)), self._index(vxlan_name(vxlan_id))
-        mac, fixed = mac_of(address), NUD_PERMANENT | NUD_NOARP
-        self._route.fdb("replace", ifindex=vxlan, lladdr=mac, dst=node, flags=NTF_SELF, state=fixed)
-        self._route.fdb("replace", ifindex=vxlan, lladdr=mac, flags=NTF_MASTER, state=NUD_NOARP)
-        for one in filter(None, (address, ipv6)):
-            self._route.neigh("replace", ifindex=bridge, dst=one, lladdr=mac, state=NUD_PERMANENT)
-
-    def _remove_peer(self, vxlan_id: int, address: str, mac: str) -> None:
-        bridge, vxlan = self._index(bridge_name(vxlan_id)), self._index(vxlan_name(vxlan_id))
-        if address:
-            with _unless_gone():
-                self._route.neigh("del", ifindex=bridge, dst=address, lladdr=mac)
-        for flag in (NTF_SELF, NTF_MASTER):
-            with _unless_gone():
-                self._route.fdb("del", ifindex=vxlan, lladdr=mac, flags=flag, state=NUD_NOARP)
-
     def _index(self, name: str) -> int:
         """Return an interface's number; 0 when there is none."""
         return next(iter(self._route.link_lookup(ifname=name)), 0)
 
 
-def _concerns(entry: Any, links: dict[str, tuple[int, Link]]) -> bool:
-    return "swx" in links and entry["ifindex"] == links["swx"][0]
+def _installed(links: dict[str, tuple[int, Link]], found: dict[int, Entries]) -> Installed:
+    (of_bridge, bridge), (of_vxlan, vxlan) = (links.get(kind, (0, None)) for kind in ("swb", "swx"))
+    return Installed(
+        bridge=bridge,
+        vxlan=vxlan,
+        neighbours=found[of_bridge].neighbours if bridge else {},
+        forwarding=frozenset(found[of_vxlan].forwarding if vxlan else ()),
+        tunnels=found[of_vxlan].tunnels if vxlan else {},
+    )
 
 
 @contextlib.contextmanager

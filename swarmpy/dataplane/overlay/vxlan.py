@@ -11,9 +11,10 @@ from dataclasses import replace
 import structlog
 from pyroute2 import NetlinkError
 
+from swarmpy.core.changes import without
 from swarmpy.core.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.lan import ANOTHER_SUBNET
-from swarmpy.core.overlay import OverlayNetwork, mac_of
+from swarmpy.core.overlay import OverlayNetwork
 from swarmpy.dataplane.overlay.difference import (
     OVERHEAD_BYTES,
     AddPeer,
@@ -27,6 +28,7 @@ from swarmpy.dataplane.overlay.difference import (
     difference,
     foreign,
     leftovers,
+    moves,
     network_of,
 )
 from swarmpy.dataplane.overlay.isolation import Isolation
@@ -42,8 +44,8 @@ OVERHEAD_IPV6_BYTES = 70
 LOOK_AGAIN_S = 8.0
 """How long it is believed that nobody else changes anything.
 
-Raised past the agent's CHECK_S: what somebody removed stays so for twice as long. Lowered: with a
-thousand endpoints a look takes a third of a second of one core.
+Raised past the agent's CHECK_S: what somebody removed stays so for twice as long. Lowered: with ten
+thousand endpoints a look takes a fifth of a second of one core.
 """
 MTU_MIN_BYTES = 576
 
@@ -69,7 +71,9 @@ class VxlanOverlay:
         self._turn = threading.Lock()
         """Held by the thread, which goes on when whoever waits for it is cancelled."""
         self._seen: dict[int, Installed] = {}
-        """What was there when somebody looked, and what was changed since."""
+        """What was there when somebody looked, and the interfaces that were made since."""
+        self._true: dict[int, Wanted] = {}
+        """What was made true since."""
         self._seen_at = float("-inf")
 
     @property
@@ -185,7 +189,9 @@ class VxlanOverlay:
             gateway=network.gateway,
             mtu_bytes=network.mtu_bytes or self._most(way_bytes, network.is_encrypted),
             local=self._local,
-            peers={address: node for address, node in network.peers.items() if node != self._local},
+            peers=without(
+                network.peers, [at for at, node in network.peers.items() if node == self._local]
+            ),
             is_encrypted=network.is_encrypted,
             ipv6_subnet=network.ipv6_subnet,
             is_internal=network.is_internal,
@@ -200,7 +206,7 @@ class VxlanOverlay:
             self._look_at(kernel)
 
     def _look_at(self, kernel: Kernel) -> None:
-        self._seen = kernel.installed()
+        self._seen, self._true = kernel.installed(), {}
         self.tunnel.look()
         self._seen_at = self._clock.monotonic()
 
@@ -217,37 +223,31 @@ class VxlanOverlay:
         for _ in range(2):  # what somebody removed since the last look is seen after the first
             try:
                 return self._mend(kernel, wanted)
-            except NetlinkError as error:
+            except (NetlinkError, OSError) as error:
                 fault = _in_words(error, wanted)
                 self._look_at(kernel)
         return fault
 
     def _mend(self, kernel: Kernel, wanted: Wanted) -> Bridge | str:
+        true = self._true.get(wanted.vxlan_id)
+        if true is not None and replace(true, peers=wanted.peers) != wanted:
+            true = None
+            self._look_at(kernel)
         installed = self._seen.get(wanted.vxlan_id, Installed())
         other = foreign(installed, wanted, self._node_id)
         if other:
             return f"interface {other} is somebody else's; remove it: ip link del {other}"
         if installed.bridge is None and (hidden := kernel.hidden_by(wanted.gateway)):
             return f"its subnet has {hidden}, which is this machine's own; {ANOTHER_SUBNET}"
-        steps = list(difference(installed, wanted, self._node_id))
+        steps = list(
+            moves(true.peers, wanted) if true else difference(installed, wanted, self._node_id)
+        )
         for action in steps:
             kernel.do(action)
-        if all(isinstance(step, AddPeer | RemovePeer) for step in steps):
-            self._note(installed, wanted)
-        else:
+        if not all(isinstance(step, AddPeer | RemovePeer) for step in steps):
             self._seen[wanted.vxlan_id] = kernel.installed()[wanted.vxlan_id]
+        self._true[wanted.vxlan_id] = wanted
         return Bridge(bridge_name(wanted.vxlan_id), wanted.mtu_bytes)
-
-    def _note(self, before: Installed, wanted: Wanted) -> None:
-        """Remember which peers are there now, without looking at each entry again."""
-        macs = {address: mac_of(address) for address in wanted.peers}
-        self._seen[wanted.vxlan_id] = replace(
-            before,
-            neighbours=macs
-            | {ipv6: mac for one, mac in macs.items() if (ipv6 := wanted.ipv6_of(one))},
-            forwarding=frozenset(macs.values()),
-            tunnels={macs[address]: node for address, node in wanted.peers.items()},
-        )
 
     def _most(self, way_bytes: int, is_encrypted: bool) -> int:
         within = overhead_bytes(self._local) if is_encrypted else 0
@@ -261,8 +261,8 @@ class VxlanOverlay:
         )
 
 
-def _in_words(error: NetlinkError, wanted: Wanted) -> str:
-    match error.code:
+def _in_words(error: NetlinkError | OSError, wanted: Wanted) -> str:
+    match error.errno if isinstance(error, OSError) else error.code:
         case errno.EPERM | errno.EACCES:
             return "the daemon may not make interfaces; give it CAP_NET_ADMIN"
         case errno.EOPNOTSUPP:

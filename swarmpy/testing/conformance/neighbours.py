@@ -47,7 +47,9 @@ def endpoint(task_id: str, address: str = "10.0.0.1") -> GossipEndpoint:
 
 
 def tasks(picture: GossipPicture) -> list[tuple[str, str, str]]:
-    return [(one.owner_id, one.task_id, one.address) for one in picture.endpoints]
+    return [
+        (one.owner_id, one.task_id, one.address) for _, one in sorted(picture.endpoints.items())
+    ]
 
 
 def is_whole(picture: GossipPicture, *sides: Side) -> bool:

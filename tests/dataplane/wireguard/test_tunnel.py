@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import struct
+from hashlib import blake2s
 
 import pytest
 from hypothesis import given
@@ -164,3 +165,14 @@ def test_what_waits_for_keys_is_limited_and_not_for_ever() -> None:
     away.pass_time(GIVE_UP_S + 1, is_connected=False)
     away.pass_time(10)
     assert away.got[1] == []
+
+
+def test_a_forged_answer_does_not_spoil_the_true_one() -> None:
+    pair = Pair()
+    [asked] = pair.say(0)
+    pair.ends[1].receive(memoryview(asked), (ADDRESSES[0], 7949), pair.now)
+    [true] = pair.datagrams(1)
+    body = true[:12] + public_of(pair.keys[1]) + bytes(16)
+    key = blake2s(b"mac1----" + public_of(pair.keys[0])).digest()  # anybody can make it
+    pair.deliver(0, body + blake2s(body, digest_size=16, key=key).digest() + bytes(16), true)
+    assert pair.got[1] == [b"hello"]

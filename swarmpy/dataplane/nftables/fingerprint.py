@@ -1,0 +1,50 @@
+"""Tells whether rules have changed: any in this network namespace, or those of one table.
+
+To list even the smallest table, libnftables reads the elements of all: a third of a second with a
+thousand services.  Source: linux/netfilter/nf_tables.h.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from swarmpy.dataplane.nftables.netlink import Message, Netlink, attribute, attributes, each_of
+
+_NFTABLES: Final = 10 << 8
+_GET_TABLE, _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_GENERATION = 1, 4, 7, 10, 13, 16
+_GENERATION = _TABLE = 1
+_SET, _ELEMENTS = 2, 3
+_FAMILIES: Final = {"inet": 1, "ip": 2, "ip6": 10}
+
+
+def generation(netfilter: Netlink) -> int:
+    """Return a number that every change of any rule raises. Raises OSError."""
+    answer = netfilter.ask(Message(_NFTABLES | _GET_GENERATION, 0, bytes(4)))
+    return int.from_bytes(attributes(answer[4:])[_GENERATION], "big")
+
+
+def fingerprint(netfilter: Netlink, table: str) -> int:
+    """Return a number that is another one once a table is, such as "ip swarmpy"; 0 when there is
+    none. It means nothing to other processes. Raises OSError.
+    """
+    return sum(map(hash, _parts(netfilter, *table.split())))
+
+
+def _parts(netfilter: Netlink, family: str, table: str) -> Iterator[object]:
+    name = f"{table}\0".encode()
+    of_table = bytes([_FAMILIES[family], 0, 0, 0]) + attribute(_TABLE, name)
+
+    def listed(what: int, only: bytes = b"") -> list[dict[int, bytes]]:
+        bodies = netfilter.listed(Message(_NFTABLES | what, 0, of_table + only))
+        return [said for body in bodies if (said := attributes(body[4:]))[_TABLE] == name]
+
+    itself = listed(_GET_TABLE)
+    if not itself:
+        return
+    sets = listed(_GET_SET)
+    for part in (*itself, *listed(_GET_CHAIN), *listed(_GET_RULE), *sets):
+        yield tuple(part.items())
+    for one in sets:
+        for some in listed(_GET_ELEMENTS, attribute(_SET, one[_SET])):
+            yield from ((one[_SET], element) for _, element in each_of(some[_ELEMENTS]))

@@ -1,0 +1,97 @@
+"""The entries of an overlay's bridge and VXLAN device: three for each address of another node.
+
+There are tens of thousands, too many for pyroute2.  Source: rtnetlink(7), linux/neighbour.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from pyroute2.netlink.rtnl import RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH
+from pyroute2.netlink.rtnl.ndmsg import NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT
+
+from swarmpy.core.overlay import mac_of
+from swarmpy.dataplane.mesh.ports import family_of
+from swarmpy.dataplane.nftables.netlink import (
+    F_CREATE,
+    F_REPLACE,
+    Message,
+    Netlink,
+    attribute,
+    attributes,
+)
+from swarmpy.dataplane.overlay.difference import AddPeer, RemovePeer
+
+_HEADER: Final = struct.Struct("=B3xiHBx")
+_DESTINATION, _MAC, _MASTER = 1, 2, 9
+
+
+class Entries(NamedTuple):
+    """Of one interface; as in `Installed`."""
+
+    neighbours: dict[str, str]
+    forwarding: set[str]
+    tunnels: dict[str, str]
+
+
+def read(netlink: Netlink, into: Mapping[int, Entries]) -> None:
+    """Fill in the entries of the interfaces with some numbers. Raises OSError."""
+    for asked in (socket.AF_UNSPEC, socket.AF_BRIDGE):
+        for body in netlink.listed(Message(RTM_GETNEIGH, 0, _HEADER.pack(asked, 0, 0, 0))):
+            _, index, state, _ = _HEADER.unpack_from(body)
+            if index not in into:
+                continue
+            said = attributes(body[_HEADER.size :])
+            mac, to = said.get(_MAC, b"").hex(":"), said.get(_DESTINATION)
+            if to and asked == socket.AF_BRIDGE:
+                into[index].tunnels[mac] = _text(to)
+            elif to and state & NUD_PERMANENT:
+                into[index].neighbours[_text(to)] = mac
+            elif _MASTER in said and state == NUD_NOARP:
+                into[index].forwarding.add(mac)
+
+
+def additions(peer: AddPeer, bridge: int, vxlan: int) -> Iterator[Message]:
+    """Yield what leads to a peer by the interfaces of these numbers.
+
+    The bridge's own entry is not `PERMANENT`: that would say that the address is the bridge's,
+    which then swallows the frames.
+    """
+    mac = _mac(mac_of(peer.address))
+    for body in (
+        _forwarding(vxlan, NUD_PERMANENT | NUD_NOARP, NTF_SELF) + _to(peer.node),
+        _forwarding(vxlan, NUD_NOARP, NTF_MASTER),
+        *(_neighbour(bridge, one) for one in (peer.address, peer.ipv6) if one),
+    ):
+        yield Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, body + mac)
+
+
+def removals(peer: RemovePeer, bridge: int, vxlan: int) -> Iterator[Message]:
+    """Yield what takes that away."""
+    if peer.address:
+        yield Message(RTM_DELNEIGH, 0, _neighbour(bridge, peer.address))
+    for whose in (NTF_SELF, NTF_MASTER):
+        yield Message(RTM_DELNEIGH, 0, _forwarding(vxlan, NUD_NOARP, whose) + _mac(peer.mac))
+
+
+def _forwarding(index: int, state: int, whose: int) -> bytes:
+    return _HEADER.pack(socket.AF_BRIDGE, index, state, whose)
+
+
+def _neighbour(index: int, address: str) -> bytes:
+    return _HEADER.pack(family_of(address), index, NUD_PERMANENT, 0) + _to(address)
+
+
+def _to(address: str) -> bytes:
+    return attribute(_DESTINATION, socket.inet_pton(family_of(address), address))
+
+
+def _mac(text: str) -> bytes:
+    return attribute(_MAC, bytes.fromhex(text.replace(":", "")))
+
+
+def _text(address: bytes) -> str:
+    return socket.inet_ntop(socket.AF_INET if len(address) == 4 else socket.AF_INET6, address)

@@ -1,0 +1,106 @@
+"""What a node keeps up to date change by change is what it would make anew of everything."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from swarmpy.core.changes import Derived, changed_keys
+from swarmpy.core.corrections import Corrections
+from swarmpy.core.heard import Heard, corrected, tasks_of
+from swarmpy.core.routing import Here, RoutingTables, routing_table
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
+from swarmpy.pb.objects_pb2 import Network
+
+MAPPINGS = st.dictionaries(st.sampled_from("abcd"), st.lists(st.booleans(), max_size=1))
+HERE = Here("n0", {"net": Network(id="net", subnet="10.0.0.0/24")})
+TASKS = st.integers(1, 5)
+IDS = st.sampled_from("ab")
+
+
+def balancer(key: str, port: int, tasks: set[int]) -> ServiceEndpoints:
+    told = ServiceEndpoints(id=key)
+    told.networks.add(network_id="net", virtual_address=f"10.0.0.{ord(key)}")
+    frontend = told.frontends.add()
+    frontend.port.published, frontend.port.snat = port, key == "b"
+    for task in sorted(tasks):
+        frontend.backends.add(task_id=f"t{task}", node_id=f"n{task % 3}", host="host", port=task)
+        member = told.members.add(task_id=f"t{task}", node_id=f"n{task % 3}")
+        member.addresses.add(network_id="net", address=f"10.0.0.{task}/24")
+    return told
+
+
+def endpoint(task: int, is_ready: bool) -> GossipEndpoint:
+    return GossipEndpoint(
+        network_id="net",
+        task_id=f"t{task}",
+        service_id="ab"[task % 2],
+        address=f"10.0.0.{task}",
+        health=GOSSIP_HEALTH_HEALTHY if is_ready else GOSSIP_HEALTH_STARTING,
+    )
+
+
+def after(told: dict[str, ServiceEndpoints], news: Any) -> dict[str, ServiceEndpoints]:
+    """Return what managers tell after a balancer, or the id of one that goes."""
+    if isinstance(news, str):
+        return {key: one for key, one in told.items() if key != news}
+    return {**told, news.id: news}
+
+
+TOLD = st.builds(balancer, IDS, st.integers(1, 2), st.sets(TASKS)) | IDS
+HEARD = st.lists(st.builds(endpoint, TASKS, st.booleans()), unique_by=lambda one: one.task_id)
+
+
+@given(MAPPINGS, MAPPINGS)
+def test_each_key_that_differs_is_found_once(old: dict[str, Any], new: dict[str, Any]) -> None:
+    for other in (new, old | new):
+        differing = [key for key in "abcd" if old.get(key) != other.get(key)]
+        assert sorted(changed_keys(old, other)) == differing
+
+
+@given(st.lists(st.tuples(MAPPINGS, st.integers(1, 2))))
+def test_what_is_derived_follows_and_what_was_stays(steps: list[Any]) -> None:
+    derived = Derived[str, list[bool], list[bool]](lambda _key, one, times: one * times or None)
+    assert [derived.of(source, times) for source, times in steps] == [
+        {key: one * times for key, one in source.items() if one} for source, times in steps
+    ]
+
+
+@settings(max_examples=200)
+@given(st.lists(TOLD, min_size=6))
+def test_a_routing_table_does_not_depend_on_those_before(steps: list[Any]) -> None:
+    tables, told = RoutingTables(), dict[str, ServiceEndpoints]()
+    for news in steps:
+        told = after(told, news)
+        assert tables.next(told, HERE) == routing_table(told.values(), HERE)
+
+
+@settings(max_examples=200)
+@given(st.lists(TOLD | st.tuples(HEARD, st.sets(st.just("n1"))), min_size=6))
+def test_corrections_are_those_of_all_that_was_told_and_heard(steps: list[Any]) -> None:
+    corrections, told = Corrections(), dict[str, ServiceEndpoints]()
+    ready: dict[str, list[GossipEndpoint]] = {}
+    away, ever, listed = set[str](), set[str](), set[str]()
+    for news in steps:
+        if isinstance(news, tuple):
+            heard, away = news
+            corrections.hear({("net", one.task_id): one for one in heard}, {}, away)
+            ready = {one.task_id: [one] for one in heard if one.health == GOSSIP_HEALTH_HEALTHY}
+        else:
+            told = after(told, news)
+        tasks = set[str]().union(*map(tasks_of, told.values()))
+        ever, listed = ready.keys() | (ever & tasks), tasks | (listed & ready.keys())
+        anew = corrected(told.values(), Heard(ready, {}, away, ever, listed))
+        assert corrections.of(told) == {one.id: one for one in anew}
+
+
+def test_nothing_is_made_anew_of_a_service_that_has_not_changed() -> None:
+    corrections, tables = Corrections(), RoutingTables()
+    told = {"a": balancer("a", 1, {2}), "b": balancer("b", 2, {1})}
+    before = tables.next(corrections.of(told), HERE).virtual
+    corrections.hear({("net", "t5"): endpoint(5, is_ready=True)}, {}, frozenset())
+    now = tables.next(corrections.of(told), HERE).virtual
+    assert [now[key] is before[key] for key in sorted(now)] == [True, False]

@@ -1,0 +1,38 @@
+"""Whatever is done to a table changes its fingerprint, and nothing else does."""
+
+from contextlib import closing
+
+from swarmpy.dataplane.nftables.fingerprint import fingerprint
+from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
+from tests.dataplane.namespaces import Machine, require_namespaces
+
+MANY = ", ".join(f"{port} : 1" for port in range(1, 5000))
+CHANGES = (
+    "add table TABLE",
+    "add chain TABLE entry { type filter hook input priority 0; }",
+    "add chain TABLE entry { policy drop; }",
+    "add rule TABLE entry tcp dport { 1, 2 } accept",
+    "add map TABLE ports { type inet_service : mark; }",
+    f"add element TABLE ports {{ {MANY} }}",
+    "delete element TABLE ports { 77 }",
+    "add element TABLE ports { 77 : 2 }",
+    "flush chain TABLE entry",
+    "add table TABLE { flags dormant; }",
+)
+
+
+def test_each_change_of_a_table_is_noticed_and_none_of_others() -> None:
+    require_namespaces()
+    machine = Machine("tables")
+    try:
+        with closing(machine.inside(lambda: Netlink(NETFILTER))) as netfilter:
+            seen = [0]
+            for change in CHANGES:
+                for other in ("ip theirs", "inet ours"):
+                    machine.run("nft", change.replace("TABLE", other))
+                assert fingerprint(netfilter, "ip ours") == seen[-1]
+                machine.run("nft", change.replace("TABLE", "ip ours"))
+                seen.append(fingerprint(netfilter, "ip ours"))
+            assert len(set(seen)) == len(seen)
+    finally:
+        machine.remove()
