@@ -168,6 +168,7 @@ class Agent:
         await self.data_plane.start()
         if names is not None:
             names.has_virtual_addresses = self.data_plane.carries_virtual_addresses
+            names.has_virtual_ports = self.data_plane.carries_virtual_ports
             names.makes_overlays = not self.overlay.unable
         try:
             async with TaskGroup() as group:

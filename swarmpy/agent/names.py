@@ -12,7 +12,7 @@ import structlog
 from swarmpy.core.changes import Derived
 from swarmpy.core.dual_stack import DualStack
 from swarmpy.core.names.book import DOMAIN, Book, Page
-from swarmpy.core.names.reach import same_engine, within_reach
+from swarmpy.core.names.reach import leads_to_other_ports, same_engine, within_reach
 from swarmpy.core.overlay import gateway_of, is_overlay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network, Task
@@ -46,6 +46,8 @@ class Names:
         """Whether tasks of other nodes can be reached on the overlays of this node's tasks."""
         self.has_virtual_addresses = False
         """Whether this node carries what is sent to services' own addresses."""
+        self.has_virtual_ports = False
+        """Likewise, of load balancers that name their ports."""
         self.book: Book | None = None
         """What is answered from; None before managers have told."""
         self.tasks: list[Task] = []
@@ -101,8 +103,9 @@ class Names:
             if self.makes_overlays and is_overlay(one.spec)
         }
         here = same_engine(self._node_id, self._address, self._hosts)
+        carried = self.has_virtual_addresses, self.has_virtual_ports
         self.book = Book(
-            self._pages.of(self._services, spanning, here, self.has_virtual_addresses).values(),
+            self._pages.of(self._services, spanning, here, *carried).values(),
             self.tasks,
             domain=self._domain,
             dual_stack=DualStack.of(self._networks.values()),
@@ -129,6 +132,12 @@ class Names:
 
 
 def _page(
-    _id: str, service: ServiceEndpoints, spanning: set[str], here: set[str], with_virtual: bool
+    _id: str,
+    service: ServiceEndpoints,
+    spanning: set[str],
+    here: set[str],
+    addresses: bool,
+    ports: bool,
 ) -> Page:
+    with_virtual = addresses or (ports and leads_to_other_ports(service))
     return Page(*within_reach([service], spanning, here, with_virtual=with_virtual))

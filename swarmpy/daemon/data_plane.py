@@ -16,10 +16,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from swarmpy.daemon.overlay import needs_overlays
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.dataplane.mesh import MeshRouter
+from swarmpy.dataplane.mesh.annex import may_build
+from swarmpy.dataplane.mesh.virtual import VirtualMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.nftables.kernel import Kernel, check
 from swarmpy.dataplane.nftables.router import Tables
@@ -108,7 +111,7 @@ def open_data_plane(
         SwarmPyError: nftables was asked for, and cannot be had.
     """
     everywhere = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  for everybody
-    mesh = MeshRouter(settings.published_on or everywhere, clock, rng, drain_s=DRAIN_S)
+    host = settings.published_on or everywhere
     choice = choose(settings)
     if choice.name != "mesh":
         try:
@@ -121,12 +124,15 @@ def open_data_plane(
             if written_by(settings.state_dir) not in {"", choice.name}:
                 _take_away(settings.state_dir)
             disk.replace(_note(settings.state_dir), choice.name.encode())
+            mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S)
             parts = mesh, clock, settings.published_on, claim.release
             if choice.name == "ipvs":
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
             return NftablesRouter(*parts, node=_ipv4(settings.advertise_address)), choice
     remove_rules(settings.state_dir, disk)
-    return mesh, choice
+    has_bridges = settings.runtime != "process" and not needs_overlays(settings)
+    router = VirtualMeshRouter if has_bridges and may_build() else MeshRouter
+    return router(host, clock, rng, drain_s=DRAIN_S), choice
 
 
 def _ipv4(address: str) -> str:

@@ -197,6 +197,10 @@ class DataPlane(Protocol):
         """Without, the names of services have to mean their tasks on this node."""
 
     @property
+    def carries_virtual_ports(self) -> bool:
+        """It carries, if no others, the addresses that answer on the ports that they name."""
+
+    @property
     def keeps_clients(self) -> bool:
         """Other nodes may send it what clients ask with the clients' own addresses: the answers
         go back by them. Known once it has started.

@@ -21,7 +21,7 @@ class FakeDataPlane:
         """Cleared by tests whose clients wait for a task that has left."""
         self.has_answered.set()
         self.running = False
-        self.carries_virtual_addresses = True
+        self.carries_virtual_addresses = self.carries_virtual_ports = True
         self.keeps_clients = False
 
     async def start(self) -> None:

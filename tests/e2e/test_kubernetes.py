@@ -20,7 +20,8 @@ PAGE = """
  spec: {containers: [{name: page, image: "swarmpy/hello:1"}]}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: page},
- spec: {selector: {app: page}, ports: [{port: 80}]}}
+ spec: {selector: {app: page},
+        ports: [{name: same, port: 80}, {name: other, port: 81, targetPort: 80}]}}
 ---
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: page},
  spec: {rules: [{host: page.example, http: {paths: [
@@ -103,6 +104,8 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
 
     until(lambda: hears("default_pod.1", "web.shop", "version 2"), 20, "a pod finds the stack")
     until(lambda: hears("shop_web.1", "page.default", "version 1"), 20, "the stack finds the pod")
+    for task in ("shop_web.1", "default_pod.1"):
+        assert hears(task, "page.default:81", "version 1"), "a port leads to its targetPort"
 
     def answers() -> list[str]:
         return [node.get(80, host="page.example") for node in swarm.nodes]

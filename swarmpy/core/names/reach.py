@@ -20,6 +20,11 @@ def same_engine(node_id: str, address: str, hosts: Mapping[str, str]) -> set[str
     return {node_id, *(key for key, host in hosts.items() if _is_loopback(host))}
 
 
+def leads_to_other_ports(service: ServiceEndpoints) -> bool:
+    """Say whether who asks a load balancer's tasks in its place would ask at a wrong port."""
+    return any(to != one.port for one in service.balancer.ports for to in one.targets.values())
+
+
 def within_reach(
     services: Iterable[ServiceEndpoints],
     spanning: Collection[str],

@@ -7,13 +7,14 @@ import concurrent.futures
 import random
 import threading
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from typing import Final, TypeVar
 
 import structlog
 
 from swarmpy.core.routing import RoutingTable
 from swarmpy.dataplane.mesh.reactor import Reactor
-from swarmpy.dataplane.mesh.switchboard import Switchboard
+from swarmpy.dataplane.mesh.switchboard import Place, Switchboard
 from swarmpy.dataplane.resolve import Resolver
 from swarmpy.seams import Clock
 
@@ -30,10 +31,17 @@ class MeshRouter:
     """seams.DataPlane in a thread of its own: traffic and decisions never wait for each other."""
 
     carries_virtual_addresses = False
+    carries_virtual_ports = False
     keeps_clients = False
 
     def __init__(
-        self, listen_host: str, clock: Clock, rng: random.Random, *, drain_s: float = DRAIN_S
+        self,
+        listen_host: str,
+        clock: Clock,
+        rng: random.Random,
+        *,
+        drain_s: float = DRAIN_S,
+        place: Place = nullcontext,
     ) -> None:
         """Publish on `listen_host`: "0.0.0.0", "::" (IPv4 as well) or one address.
 
@@ -46,7 +54,7 @@ class MeshRouter:
         self._drain_s = drain_s
         self._resolver = Resolver()
         self._reactor = Reactor(clock)
-        self._switchboard = Switchboard(self._reactor, listen_host, rng)
+        self._switchboard = Switchboard(self._reactor, listen_host, rng, place)
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
 
     async def start(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from typing import Final, TypeAlias
 
 from swarmpy.core.changes import without
@@ -20,6 +21,8 @@ from swarmpy.dataplane.sync import difference
 CARRIED: Final = frozenset({TCP, UDP})
 Unopened: TypeAlias = dict[tuple[str, int], str]
 """(protocol, port) -> why it is not open."""
+Place: TypeAlias = Callable[[Listener], AbstractContextManager[object]]
+"""Gives a block in the network namespace that a port is to be in."""
 
 
 class Switchboard:
@@ -28,10 +31,11 @@ class Switchboard:
     Called between the reactor's events, never during one: so it may close ports at once.
     """
 
-    def __init__(self, reactor: Reactor, host: str, rng: random.Random) -> None:
+    def __init__(self, reactor: Reactor, host: str, rng: random.Random, place: Place) -> None:
         self._reactor = reactor
         self._host = host
         self._rng = rng
+        self._place = place
         self._traffic = Traffic(reactor)
         self._ports: dict[Listener, TcpListener | UdpListener] = {}
         self._true: Mapping[Listener, tuple[Endpoint, ...]] = {}
@@ -93,10 +97,12 @@ class Switchboard:
         """Send new connections to exactly these; open the port if need be. Raises OSError."""
         port = self._ports.get(listener)
         if port is None:
-            port = self._ports[listener] = self._open(listener)
+            with self._place(listener):
+                port = self._ports[listener] = self._open(listener)
         port.balancer.set_endpoints(offered, {one: _socket_address(one) for one in offered})
         try:
-            port.refresh()
+            with self._place(listener):
+                port.refresh()
         except OSError:
             self._close(listener)
             raise

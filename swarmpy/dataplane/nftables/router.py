@@ -57,7 +57,7 @@ class Tables(Protocol):
 class NftablesRouter:
     """seams.DataPlane. What it wrote outlives it: traffic goes on while the daemon is down."""
 
-    carries_virtual_addresses = True
+    carries_virtual_addresses = carries_virtual_ports = True
     keeps_policies = True
 
     def __init__(

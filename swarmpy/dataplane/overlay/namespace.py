@@ -61,6 +61,17 @@ def create(name: str) -> None:
         _call("mount", bytes(HERE), bytes(place), b"none", MS_BIND, None)
 
 
+def unnamed() -> int:
+    """Return a descriptor of a new namespace, which ends with it and with the sockets in it.
+
+    Raises:
+        OSError: this process may not.
+    """
+    with _back_again():
+        _call("unshare", CLONE_NEWNET)
+        return os.open(HERE, os.O_RDONLY)
+
+
 def remove(name: str) -> None:
     """Forget a namespace; what is in it goes with it. None there: nothing happens."""
     place = DIRECTORY / name
