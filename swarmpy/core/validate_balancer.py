@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from swarmpy.core.labels import label_of
 from swarmpy.core.protocol import KNOWN
 from swarmpy.core.tell import port_name
@@ -26,17 +28,16 @@ def validate_balancer(spec: LoadBalancerSpec) -> None:
     faults.raise_any()
 
 
+_DOMAIN_NAME = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
+
+
 def check_balancer(spec: LoadBalancerSpec, faults: Faults) -> None:
     """Note everything that is wrong with a load balancer's spec."""
     faults.check_name("name", spec.name)
     if spec.mode not in EndpointMode.values():
         faults.add("mode", f"is {spec.mode}", "a virtual address, or dns", "correct it")
     if spec.external_name:
-        faults.check_name("external_name", spec.external_name.replace(".", "-").rstrip("-"))
-        for field in ("selector", "external_addresses"):
-            if getattr(spec, field):
-                why = "none beside external_name"
-                faults.add(field, "is given", why, "remove one of the two")
+        _check_external_name(spec, faults)
     _check_weights(spec, faults)
     if len(spec.ports) > PORTS_MAX:
         faults.add("ports", f"has {len(spec.ports)}", f"at most {PORTS_MAX}", "split it")
@@ -52,6 +53,16 @@ def check_balancer(spec: LoadBalancerSpec, faults: Faults) -> None:
         faults.add("ports", "are none", "those that answer at external_addresses", "name them")
     if spec.client_address not in {CLIENT_ADDRESS_KEPT, CLIENT_ADDRESS_LOCAL_ONLY}:
         faults.add("client_address", f"is {spec.client_address}", "kept or local only", "change it")
+
+
+def _check_external_name(spec: LoadBalancerSpec, faults: Faults) -> None:
+    if not _DOMAIN_NAME.fullmatch(spec.external_name):
+        expected = "a name such as db.example.com"
+        faults.add("external_name", f"is {spec.external_name!r}", expected, "correct it")
+    for field in ("selector", "external_addresses"):
+        if getattr(spec, field):
+            why = "none beside external_name"
+            faults.add(field, "is given", why, "remove one of the two")
 
 
 def _check_weights(spec: LoadBalancerSpec, faults: Faults) -> None:

@@ -7,6 +7,8 @@ import pytest
 from swarmpy.core.balancer import balancer_endpoints, has_labels, is_asked, target_of
 from swarmpy.core.balancer_trouble import trouble
 from swarmpy.core.routing import Here, Listener, Virtual, VirtualPort, routing_table
+from swarmpy.core.validate_balancer import check_balancer
+from swarmpy.core.validate_faults import Faults
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task, VirtualAddress
 from swarmpy.pb.specs_pb2 import (
     CLIENT_ADDRESS_LOCAL_ONLY,
@@ -215,3 +217,20 @@ def test_ports_answer_at_external_addresses_by_their_own_number() -> None:
     assert table.endpoints.keys() == {everywhere, there}
     assert len(table.endpoints[there]) == 1
     assert table.endpoints[everywhere] == table.endpoints[there]
+
+
+@pytest.mark.parametrize(
+    ("name", "is_valid"),
+    [
+        ("orders-production.cluster-ro-c9akciq32rxy.ap-southeast-2.rds.example.com", True),
+        ("example.com.", True),
+        ("two..dots", False),
+        ("x" * 64, False),
+        ("x." * 127 + "x", False),
+    ],
+    ids=["long", "rooted", "empty label", "long label", "too long"],
+)
+def test_an_external_name_is_any_that_can_be_asked_for(name: str, is_valid: bool) -> None:
+    faults = Faults()
+    check_balancer(LoadBalancerSpec(name="db", external_name=name), faults)
+    assert (not faults.lines) == is_valid

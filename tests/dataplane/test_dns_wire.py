@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
+from ipaddress import ip_interface
 from pathlib import Path
 
 import dns.message
@@ -139,3 +140,16 @@ async def test_connections_take_several_questions(tmp_path: Path) -> None:
         writer.close()
         await writer.wait_closed()
         assert SILENCE_MAX_S > 1
+
+
+@pytest.mark.parametrize("name", ["two..dots", "x" * 64], ids=["empty label", "long label"])
+@pytest.mark.parametrize("field", ["name", "external_name"])
+def test_a_name_that_cannot_be_written_fails_one_question_alone(field: str, name: str) -> None:
+    odd, made = service(tasks=1), Responder("swarm")
+    setattr(odd, field, name)
+    made.book = book(odd)
+    reverse = ip_interface(odd.members[0].addresses[0].address).ip.reverse_pointer
+    query = dns.message.make_query(reverse if field == "name" else "web", "PTR")
+    said = made.respond(query.to_wire(), NETWORK, CLIENT)
+    assert isinstance(said, bytes)
+    assert dns.message.from_wire(said).rcode() == dns.rcode.SERVFAIL

@@ -16,8 +16,6 @@ from swarmpy.core.mode import LASTING, mode_of
 from swarmpy.pb.objects_pb2 import Network, Service, VirtualAddress
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, NetworkAttachment
 
-"""Of services. A job's tasks serve nobody."""
-
 
 def allocate_virtual_addresses(
     services: Iterable[Service], networks: Networks, addresses: Addresses
@@ -40,6 +38,7 @@ def allocate_virtual_addresses(
 
 
 def _has_address(service: Service) -> bool:
+    """A job's tasks serve nobody."""
     by_address = service.spec.endpoint.mode == ENDPOINT_MODE_VIRTUAL_ADDRESS
     return by_address and mode_of(service) in LASTING
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import dns.exception
 import dns.rcode
 
 from swarmpy.core.names.answer import answer
 from swarmpy.core.names.book import Book
+from swarmpy.core.names.records import Answer
 from swarmpy.dataplane.dns.wire import (
     SIZE_TCP_BYTES,
     Question,
@@ -46,11 +48,16 @@ class Responder:
         if asker is None:
             return refusal(question, dns.rcode.REFUSED)
         said = answer(book, asker, question.name, question.kind)
-        if said is None or said.instead:
-            return instead(question, said.instead) if said else question
-        return write(question, said, max_bytes)
+        return question if said is None else _written(question, said, max_bytes)
 
     def _who(self, question: Question, max_bytes: int) -> bytes:
         if question.name.lower() != WHO or question.kind != "TXT":
             return refusal(question, dns.rcode.REFUSED)
         return write_text(question, self._swarm, max_bytes)
+
+
+def _written(question: Question, said: Answer, max_bytes: int) -> bytes | Question:
+    try:
+        return instead(question, said.instead) if said.instead else write(question, said, max_bytes)
+    except dns.exception.DNSException:  # a service may be called as nothing can be here: "a..b"
+        return refusal(question, dns.rcode.SERVFAIL)
