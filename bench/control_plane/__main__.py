@@ -1,6 +1,6 @@
 """From a call of the API to every agent's assignment: three managers that sync, many agents.
 
-    python -m bench.control_plane [--agents 1000] [--tasks 10000] [--services 10]
+    python -m bench.control_plane [--agents 1000] [--tasks 10000] [--services 10] [--network]
 
 Managers are daemons as users have them. Agents are a process of their own that holds the
 sessions of all nodes and runs nothing, so that what is measured is the control plane.
@@ -20,7 +20,7 @@ from pathlib import Path
 from bench.process_usage import children, cpu_s
 from bench.raft.swarm import swarm
 from swarmpy import Client
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.testing import builders
 
@@ -49,8 +49,10 @@ async def agents(client: Client, count: int) -> AsyncIterator[asyncio.StreamRead
         await process.wait()
 
 
-def service(name: str, replicas: int) -> ServiceSpec:
+def service(name: str, replicas: int, network: str = "") -> ServiceSpec:
     task = builders.task_spec(cpus=0.1, memory_bytes=64 << 20, constraints=["node.role==worker"])
+    if network:
+        task.networks.add(network=network)
     return builders.service_spec(name, replicas=replicas, task=task)
 
 
@@ -63,14 +65,18 @@ async def until_held(told: asyncio.StreamReader, count: int) -> float:
                 return float(at_s)
 
 
-async def measure(root: Path, agent_count: int, task_count: int, service_count: int) -> None:
+async def measure(
+    root: Path, agent_count: int, task_count: int, service_count: int, network: str
+) -> None:
     async with swarm(root) as client, agents(client, agent_count) as told:
+        if network:
+            await client.create_network(NetworkSpec(name=network, subnet="10.64.0.0/12"))
         each = task_count // service_count
         leader, *others = children()
         before_s = {pid: cpu_s(pid) for pid in (leader, *others)}
         began_s = time.monotonic()
         for number in range(service_count):
-            await client.create_service(service(f"service{number}", each))
+            await client.create_service(service(f"service{number}", each, network))
         took_s = await until_held(told, each * service_count) - began_s
         used_s = {pid: cpu_s(pid) - before_s[pid] for pid in (leader, *others)}
     print(f"{agent_count} agents, {each * service_count} tasks of {service_count} services")
@@ -84,9 +90,14 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=1000)
     parser.add_argument("--tasks", type=int, default=10_000)
     parser.add_argument("--services", type=int, default=10)
+    parser.add_argument(
+        "--network", action="store_const", const="net", default="", help="each task gets an address"
+    )
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as root:
-        asyncio.run(measure(Path(root), wanted.agents, wanted.tasks, wanted.services))
+        asyncio.run(
+            measure(Path(root), wanted.agents, wanted.tasks, wanted.services, wanted.network)
+        )
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from swarmpy.store.view import View
 
 def around(view: View) -> Around:
     """Return the services, and the strategy of those that do not say."""
-    return Around(settings(view).strategy, {service.id: service for service in view.services})
+    return Around(settings(view).strategy, view.services.by_id())
 
 
 def settings(view: View) -> ClusterSpec:

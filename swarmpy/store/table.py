@@ -41,6 +41,10 @@ class Table(Generic[M]):
     def __contains__(self, row_id: object) -> bool:
         return row_id in self._rows
 
+    def by_id(self) -> dict[str, M]:
+        """Return all rows."""
+        return dict(zip(self._rows, self, strict=True))
+
     def find(self, row_id: str) -> M | None:
         """Return the row, or None."""
         return self._rows.get(row_id)

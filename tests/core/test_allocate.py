@@ -14,6 +14,7 @@ from swarmpy.core.actions import (
     AllocateVxlanId,
     SetPendingReason,
 )
+from swarmpy.core.allocate.addresses import HeldAddresses
 from swarmpy.core.allocate.allocate import Holdings, allocate
 from swarmpy.core.tell import Tell
 from swarmpy.pb.objects_pb2 import Network, Service, Task
@@ -49,11 +50,13 @@ def allocated(
                 networks={row.id: row for row in networks},
                 tasks=tasks,
                 waiting=[row for row in tasks if row.status.state == TASK_STATE_NEW],
-                holding=lambda network_id: [
-                    row
-                    for row in tasks
-                    if any(one.network_id == network_id for one in row.addresses)
-                ],
+                held=HeldAddresses(
+                    lambda network_id: [
+                        row
+                        for row in tasks
+                        if any(one.network_id == network_id for one in row.addresses)
+                    ]
+                ),
             )
         )
     )

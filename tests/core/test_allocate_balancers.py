@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.core.actions import AllocateBalancer
+from swarmpy.core.allocate.addresses import HeldAddresses
 from swarmpy.core.allocate.allocate import Holdings, allocate
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Service
 from swarmpy.pb.specs_pb2 import (
@@ -28,7 +29,7 @@ def allocated(rows: list[LoadBalancer], *services: Service) -> dict[str, Allocat
         networks={"f": front},
         tasks=(),
         waiting=(),
-        holding=lambda _: (),
+        held=HeldAddresses(lambda _: ()),
         balancers=rows,
     )
     decided = {
@@ -66,7 +67,7 @@ def test_no_service_gets_the_port_of_a_load_balancer() -> None:
     row = balancer("a", BalancedPort(port=80, published=8080))
     allocated([row])
     late = service("web", mesh(8080))
-    front = Holdings({"web": late}, {}, (), (), lambda _: (), balancers=[row])
+    front = Holdings({"web": late}, {}, (), (), HeldAddresses(lambda _: ()), balancers=[row])
     assert "load balancer a" in str(list(allocate(front)))
 
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from swarmpy.core.actions import AllocateVirtualAddresses
+from swarmpy.core.allocate.addresses import HeldAddresses
 from swarmpy.core.allocate.allocate import Holdings, allocate
 from swarmpy.core.schedule.explain import Situation, explain_service
 from swarmpy.core.tell import Tell
@@ -35,9 +36,11 @@ def allocated(
         networks={row.id: row for row in networks},
         tasks=tasks,
         waiting=(),
-        holding=lambda network_id: [
-            row for row in tasks if any(one.network_id == network_id for one in row.addresses)
-        ],
+        held=HeldAddresses(
+            lambda network_id: [
+                row for row in tasks if any(one.network_id == network_id for one in row.addresses)
+            ]
+        ),
     )
     return [
         action

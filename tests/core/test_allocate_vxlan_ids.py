@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.actions import Action, AllocateVxlanId, SetPendingReason
+from swarmpy.core.allocate.addresses import HeldAddresses
 from swarmpy.core.allocate.allocate import Holdings, allocate
 from swarmpy.core.allocate.vxlan_ids import allocate_vxlan_ids
 from swarmpy.core.tell import Tell
@@ -55,7 +56,7 @@ def test_a_task_waits_for_an_overlay_without_a_number() -> None:
         networks={row.id: row for row in (*rows, overlay("web"))},
         tasks=[waiting],
         waiting=[waiting],
-        holding=lambda _: [],
+        held=HeldAddresses(lambda _: []),
         vxlan_ids=range(4097, 4100),
     )
     *_, told, reason = allocate(holdings)

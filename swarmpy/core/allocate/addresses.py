@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator
+
+from swarmpy.core.task_life import is_live
+from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
 RESERVED = 2
 """The last addresses of every subnet, which tasks never get: the gateway, which is the same on
@@ -20,15 +24,17 @@ class FreeAddresses:
     what is just freed is not given to somebody else at once, while others may remember it.
     """
 
-    def __init__(self, subnet: str, taken: Iterable[str], kept: Iterable[str] = ()) -> None:
-        """`kept` are given to nobody but who asks for them."""
+    def __init__(
+        self, subnet: str, taken: Iterable[str], kept: Iterable[str] = (), held: Iterable[int] = ()
+    ) -> None:
+        """`kept` are given to nobody but who asks for them; `held` are taken, too."""
         self._subnet = ipaddress.IPv4Network(subnet)
         self._first = int(self._subnet.network_address) + 1
         self._last = int(self._subnet.broadcast_address) - RESERVED
-        self._taken = {_number(address) for address in taken}
+        self._taken = {*held, *map(_number, taken)}
         self._kept = {_number(address) for address in kept}
-        gone = self._taken | self._kept
-        self._left = self.size - sum(self._first <= one <= self._last for one in gone)
+        gone = sorted(self._taken | self._kept)
+        self._left = self.size - (bisect_right(gone, self._last) - bisect_left(gone, self._first))
         self._next = max(self._taken, default=self._first - 1) + 1
 
     @property
@@ -69,5 +75,39 @@ class FreeAddresses:
         self._left += _number(address) not in self._kept
 
 
+class HeldAddresses:
+    """What tasks have in each network: looked up once, then kept up to date change by change."""
+
+    def __init__(self, holding: Callable[[str], Iterable[Task]]) -> None:
+        """`holding` returns the tasks with an address in the network of an id."""
+        self._holding = holding
+        self._numbers: dict[str, dict[tuple[str, str], int]] = {}
+        """Network id -> (task id, address) -> that as a number."""
+
+    def of(self, network_id: str) -> Iterable[int]:
+        if network_id not in self._numbers:
+            self._numbers[network_id] = {}
+            for task in self._holding(network_id):
+                self.follow(None, task)
+        return self._numbers[network_id].values()
+
+    def follow(self, old: Task | None, new: Task | None) -> None:
+        """Take in one change of a task; changes come in their order."""
+        if old is not None:
+            for held in held_addresses((old,)):
+                self._numbers.get(held.network_id, {}).pop((old.id, held.address), None)
+        if new is not None:
+            for held in held_addresses((new,)):
+                if held.network_id in self._numbers:
+                    self._numbers[held.network_id][new.id, held.address] = _number(held.address)
+
+
+def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
+    """Yield the addresses of the tasks that have not ended."""
+    for task in tasks:
+        if task.addresses and is_live(task):
+            yield from task.addresses[:]
+
+
 def _number(address: str) -> int:
-    return int(ipaddress.IPv4Address(address.partition("/")[0]))
+    return int.from_bytes(map(int, address.partition("/")[0].split(".")))

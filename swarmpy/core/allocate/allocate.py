@@ -6,17 +6,18 @@ network and the first tasks in it are allocated in one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Interface
 
 from swarmpy.core import tell
 from swarmpy.core.actions import Action, AllocateSubnet, AllocateVxlanId
+from swarmpy.core.allocate.addresses import HeldAddresses, held_addresses
 from swarmpy.core.allocate.balancers import allocate_balancers
 from swarmpy.core.allocate.homes import Homes
 from swarmpy.core.allocate.ports import allocate_ports, holders_of
 from swarmpy.core.allocate.subnets import allocate_subnets, needs_subnet
-from swarmpy.core.allocate.tasks import Addresses, Networks, allocate_tasks, held_addresses
+from swarmpy.core.allocate.tasks import Addresses, Networks, allocate_tasks
 from swarmpy.core.allocate.virtual_addresses import allocate_virtual_addresses
 from swarmpy.core.allocate.vxlan_ids import VXLAN_IDS, allocate_vxlan_ids
 from swarmpy.core.lan import held_by
@@ -33,8 +34,9 @@ class Holdings:
     tasks: Iterable[Task]
     waiting: Iterable[Task]
     """Those that are NEW."""
-    holding: Callable[[str], Iterable[Task]]
-    """Returns those with an address in the network of an id."""
+    held: HeldAddresses
+    settled: Container[str] = ()
+    """Ids of services that are known to have all that they ask for."""
     balancers: Sequence[LoadBalancer] = ()
     nodes: Iterable[Node] = ()
     pools: tuple[str, ...] = ()
@@ -48,8 +50,11 @@ def allocate(holdings: Holdings) -> Iterator[Action]:
     Events come again on every call while their cause lasts: the reader leaves out those
     that were told.
     """
-    holders = holders_of(holdings.services.values(), holdings.balancers)
-    for ports in allocate_ports(holdings.services.values(), holders):
+    services = holdings.services.values()
+    asking = [row for key, row in holdings.services.items() if key not in holdings.settled]
+    may_publish = holdings.balancers or any(row.spec.endpoint.ports or row.ports for row in asking)
+    holders = holders_of(services, holdings.balancers) if may_publish else {}
+    for ports in allocate_ports(asking, holders):
         yield ports
         if ports.error:
             service = holdings.services[ports.service_id]
@@ -67,9 +72,8 @@ def allocate(holdings: Holdings) -> Iterator[Action]:
         if isinstance(action, AllocateVxlanId):
             numbered.add(action.network_id)
     networks = Networks(holdings.networks, subnet_of, numbered, holdings.pools, holdings.vxlan_ids)
-    services = holdings.services.values()
-    addresses = Addresses(subnet_of, holdings.holding, (*services, *holdings.balancers))
-    yield from allocate_virtual_addresses(services, networks, addresses)
+    addresses = Addresses(subnet_of, holdings.held, (*services, *holdings.balancers))
+    yield from allocate_virtual_addresses(asking, networks, addresses)
     yield from allocate_balancers(holdings.balancers, holders, networks, addresses)
     homes = Homes(holdings.tasks, holdings.find_volume)
     yield from allocate_tasks(holdings.waiting, networks, homes, addresses)

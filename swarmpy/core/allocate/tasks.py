@@ -5,14 +5,14 @@ A task is made when the ports of its service are allocated, and carries them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.actions import Action, AllocateTask, SetPendingReason
-from swarmpy.core.allocate.addresses import FreeAddresses
+from swarmpy.core.allocate.addresses import FreeAddresses, HeldAddresses
 from swarmpy.core.allocate.homes import Homes
 from swarmpy.core.allocate.subnets import needs_subnet, why_no_subnet
 from swarmpy.core.allocate.vxlan_ids import needs_vxlan_id, why_no_vxlan_id
-from swarmpy.core.task_life import is_live, keeps_slot
+from swarmpy.core.task_life import keeps_slot
 from swarmpy.core.tell import Tell
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
@@ -67,30 +67,23 @@ class Addresses:
     def __init__(
         self,
         subnets: Mapping[str, str],
-        holding: Callable[[str], Iterable[Task]],
+        held: HeldAddresses,
         owners: Iterable[Service | LoadBalancer] = (),
     ) -> None:
-        """`holding` returns the tasks with an address in the network of an id; `owners` are who may
-        have virtual ones.
-        """
+        """`owners` are who may have virtual ones."""
         self._subnets = subnets
         self._free: dict[str, FreeAddresses] = {}
-        self._holding = holding
+        self._held = held
         self._owners = owners
 
     def of(self, network_id: str) -> FreeAddresses:
         if network_id not in self._free:
             taken = [
                 held.address
-                for held in held_addresses(self._holding(network_id))
-                if held.network_id == network_id
-            ]
-            taken.extend(
-                held.address
                 for owner in self._owners
                 for held in owner.virtual_addresses
                 if held.network_id == network_id
-            )
+            ]
             kept = [
                 attachment.address
                 for owner in self._owners
@@ -98,7 +91,9 @@ class Addresses:
                 for attachment in owner.spec.task.networks
                 if attachment.address  # of another network: its subnet is another one, too
             ]
-            self._free[network_id] = FreeAddresses(self._subnets[network_id], taken, kept)
+            self._free[network_id] = FreeAddresses(
+                self._subnets[network_id], taken, kept, self._held.of(network_id)
+            )
         return self._free[network_id]
 
     def conflict(self, task: Task, networks: Networks) -> str:
@@ -111,13 +106,6 @@ class Addresses:
             if why:
                 return f"address {attachment.address} of network {network.spec.name} {why}"
         return ""
-
-
-def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
-    """Yield the addresses of the tasks that have not ended."""
-    for task in tasks:
-        if task.addresses and is_live(task):
-            yield from task.addresses
 
 
 def allocate_tasks(

@@ -61,7 +61,7 @@ class Balancers:
         commits = list(commits)
         self.index = max((commit.index for commit in commits), default=self.index)
         touched = self._touched(view, commits)
-        nodes = {node.id: node for node in view.nodes} if touched else {}
+        nodes = view.nodes.by_id() if touched else {}
         concerned = Concerned(networks=self.guards.follow(view, commits))
         for row_id in touched:
             self._refresh(view, row_id, nodes, concerned)

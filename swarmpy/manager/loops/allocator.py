@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import ClassVar
 
-from swarmpy.core.actions import Action, Decision, take
+from swarmpy.core.actions import Action, AllocatePorts, AllocateVirtualAddresses, Decision, take
+from swarmpy.core.allocate.addresses import HeldAddresses
 from swarmpy.core.allocate.allocate import Holdings, allocate
 from swarmpy.core.task_life import is_ended, keeps_slot
 from swarmpy.core.tell import Tell
+from swarmpy.ids import IdSource
 from swarmpy.manager.loop import ControlLoop
 from swarmpy.manager.volume_claims import finder
-from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Task
+from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
+from swarmpy.seams import Clock
+from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
@@ -33,15 +38,31 @@ class Allocator(ControlLoop):
         "tasks",
     )
 
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._forget()
+
+    def _forget(self) -> None:
+        """Nothing is kept that could not be found by looking at all services and tasks."""
+        self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
+        self._settled: set[str] = set()
+
     def keys(self, view: View) -> Iterable[str]:
+        self._forget()
         return (EVERYTHING,)
 
     def touched(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
             return () if _subnets(change.old) == _subnets(change.new) else (EVERYTHING,)
+        if change.table == "networks":
+            self._forget()
+        self._settled.discard(change.id)
         return (EVERYTHING,)
 
     def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+        if self.store.view.networks:
+            for _, _, old, new in changes:
+                self._held.follow(old, new)
         matters = any(_asks(new) or _gives_back(old, new) for _, _, old, new in changes)
         return (EVERYTHING,) if matters else ()
 
@@ -49,17 +70,30 @@ class Allocator(ControlLoop):
         assert key == EVERYTHING
         pools = [pool for cluster in view.clusters for pool in cluster.spec.address_pools]
         holdings = Holdings(
-            services={service.id: service for service in view.services},
-            networks={network.id: network for network in view.networks},
+            services=view.services.by_id(),
+            networks=view.networks.by_id(),
             tasks=view.tasks,
             waiting=view.tasks.by("to_allocate", "yes"),
-            holding=lambda network_id: view.tasks.by("network_id", network_id),
+            held=self._held,
+            settled=self._settled,
             balancers=list(view.load_balancers),
             nodes=view.nodes,
             pools=tuple(pools),
             find_volume=finder(view),
         )
-        return take((action,) for action in allocate(holdings) if not _is_told(view, action))
+        decision = take((action,) for action in allocate(holdings) if not _is_told(view, action))
+        if decision.look_again_ms is None:
+            self._settle(holdings.services, decision)
+        return decision
+
+    def _settle(self, services: Mapping[str, Service], whole: Decision) -> None:
+        """Look no more at services that get nothing and lack nothing, until they change."""
+        kinds = (AllocatePorts, AllocateVirtualAddresses)
+        given = {action.service_id for action in whole.actions if isinstance(action, kinds)}
+        for service_id in services.keys() - self._settled - given:
+            service = services[service_id]
+            if not service.allocation_error and not service.virtual_address_error:
+                self._settled.add(service_id)
 
 
 def _subnets(node: Node | None) -> list[NodeSubnet]:

@@ -169,7 +169,3 @@ def nodes_of(view: View, tasks: Iterable[Task]) -> Mapping[str, Node]:
     """Return the nodes that tasks are on, by id; those that were removed are missing."""
     ids = {task.node_id for task in tasks}
     return {node.id: node for node_id in ids if (node := view.nodes.find(node_id)) is not None}
-
-
-def all_nodes(view: View) -> Mapping[str, Node]:
-    return {node.id: node for node in view.nodes}

@@ -8,7 +8,7 @@ from swarmpy.core.actions import Decision
 from swarmpy.core.jobs import reconcile
 from swarmpy.core.mode import JOBS
 from swarmpy.core.task_change import ends
-from swarmpy.manager.loops.by_service import FillingLoop, all_nodes, tasks_of
+from swarmpy.manager.loops.by_service import FillingLoop, tasks_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -29,4 +29,4 @@ class JobLoop(FillingLoop):
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
         may_start = self.may_start(view, service, tasks)
-        return reconcile(service, tasks, all_nodes(view), now_ms, may_start=may_start)
+        return reconcile(service, tasks, view.nodes.by_id(), now_ms, may_start=may_start)

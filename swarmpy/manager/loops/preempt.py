@@ -36,8 +36,7 @@ class PreemptLoop(ControlLoop):
         assert key == ROOM
         if not may_displace(view.services):
             return IN_ORDER
-        services = {service.id: service for service in view.services}
-        return reconcile(view.nodes, services, view.tasks, now_ms)
+        return reconcile(view.nodes, view.services.by_id(), view.tasks, now_ms)
 
 
 def _has_no_node(task: Task | None) -> bool:
