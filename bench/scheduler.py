@@ -3,7 +3,7 @@
     python bench/scheduler.py [--nodes 1000] [--tasks 100000]
 
 The first row is the decision alone (core/schedule), the second the leader's loop: decisions of
-some hundreds of tasks each, written as transactions and applied. Raft and agents are not in it.
+a thousand tasks each, written as transactions and applied. Raft and agents are not in it.
 """
 
 from __future__ import annotations

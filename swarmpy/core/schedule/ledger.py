@@ -1,7 +1,7 @@
 """What the scheduler knows from one decision to the next, kept up to date change by change.
 
     commits ──> follow ──┬─> tallies ──┐
-                         └─> waiting ──┴─> decide ──> some hundreds of placements
+                         └─> waiting ──┴─> decide ──> a thousand placements
                                 ▲                           │ promised
                                 └──── the commit says ◄─────┘ kept, or taken back
 
