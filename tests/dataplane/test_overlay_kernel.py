@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -106,6 +107,7 @@ def test_networks_that_come_and_go_leave_nothing(one: Machine) -> None:
 
     one.install(network(is_encrypted=True))
     one.install()
+    gc.collect()  # what other tests have left open would go meanwhile
     before = left()
     for turn in range(100):
         one.install(network(), network(1, is_encrypted=turn % 10 == 0))
