@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Iterator, Mapping
+from ipaddress import IPv6Address
 from typing import Final, NamedTuple
 
 from pyroute2.netlink.rtnl import RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH
@@ -94,4 +95,4 @@ def _mac(text: str) -> bytes:
 
 
 def _text(address: bytes) -> str:
-    return socket.inet_ntop(socket.AF_INET if len(address) == 4 else socket.AF_INET6, address)
+    return socket.inet_ntoa(address) if len(address) == 4 else str(IPv6Address(address))
