@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import NoReturn
 
+import swarmpy.raft.stand_ins  # noqa: F401  first: it undoes what pysyncobj does to `socket`
+
+# isort: split
 import pysyncobj.pickle
 import pytest
 
