@@ -11,6 +11,7 @@ from __future__ import annotations
 import errno
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -52,7 +53,7 @@ class SnapshotStore:
         """A file that `recover` found incomplete or damaged."""
 
     def recover(self) -> Snapshot | None:
-        """Return the newest valid snapshot; one that was never finished is none.
+        """Return the newest valid snapshot, durable by now; one that was never finished is none.
 
         Raises:
             StorageCorrupt: one was altered, or is not of this manager.
@@ -68,6 +69,8 @@ class SnapshotStore:
             snapshot = checked(stored, path)
             if name != _name(snapshot.index):
                 raise refused.renamed(path, _name(snapshot.index))
+            with closing(self._disk.append_to(path)) as file:
+                file.sync_now()  # a killed process may not have, and the log is cut for its sake
             self._newest, self.index = name, snapshot.index
             self.log_number = stored.log_number
             return snapshot

@@ -444,3 +444,23 @@ def test_few_large_entries_lead_to_a_snapshot_as_many_small_ones_do() -> None:
             assert len(leader.disk.list_dir(DIRECTORY / "snapshots")) == snapshots
 
     simulate(scenario, settings=RaftSettings(snapshot_log_bytes=10_000))
+
+
+def test_a_snapshot_that_a_killed_member_had_not_synced_is_before_it_counts() -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.start("a")
+        alone = await cluster.leader()
+        words = await write(alone, "word", 60)
+        await asyncio.sleep(1)
+        await alone.stop()
+        [name] = alone.disk.list_dir(DIRECTORY / "snapshots")
+        path = DIRECTORY / "snapshots" / name
+        whole = alone.disk.read(path)
+        alone.disk.remove(path)
+        alone.disk.append_to(path).append(whole)
+        await alone.start()
+        await alone.crash()
+        assert alone.disk.read(path) == whole
+        assert alone.machine.words == words
+
+    simulate(scenario)
