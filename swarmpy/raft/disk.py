@@ -8,11 +8,13 @@ import os
 import threading
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 from weakref import WeakKeyDictionary
 
 from swarmpy.raft.kernel_sync import KernelSync
+from swarmpy.seams import Disk
 
 _NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
@@ -146,6 +148,12 @@ class LocalAppendFile:
     def _sync_in_thread(self) -> None:
         with self._use:
             os.fdatasync(self._descriptor)
+
+
+def make_durable(disk: Disk, path: Path) -> None:
+    """Sync what a killed process may have written and not synced."""
+    with closing(disk.append_to(path)) as file:
+        file.sync_now()
 
 
 def _write_all(descriptor: int, data: bytes, offset: int) -> None:

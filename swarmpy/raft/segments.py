@@ -25,6 +25,7 @@ import structlog
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBatch, RaftRecord
 from swarmpy.raft import refused
 from swarmpy.raft.batches import Written, batches, needed_for, payload
+from swarmpy.raft.disk import make_durable
 from swarmpy.raft.file_header import FileHeader, make_header
 from swarmpy.raft.log_file import LogFile, read_log_file
 from swarmpy.raft.records import Kind, frame
@@ -105,7 +106,7 @@ class Segments:
             yield from self._noted(file.records)
             before = file
         if self._segments:
-            self._make_durable(self._segments[-1].path)
+            make_durable(self._disk, self._segments[-1].path)
 
     def _check_size_before(self, file: LogFile) -> None:
         if self._segments and file.previous_bytes is not None:
@@ -125,14 +126,6 @@ class Segments:
         for record in records:
             segment.last_index = max(segment.last_index, needed_for(record))
             yield record
-
-    def _make_durable(self, path: Path) -> None:
-        """Sync what a killed process may have written and not synced."""
-        file = self._disk.append_to(path)
-        try:
-            file.sync_now()
-        finally:
-            file.close()
 
     def new_log_id(self) -> int:
         """Return 64 bits of chance, never 0."""

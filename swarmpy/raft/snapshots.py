@@ -11,13 +11,13 @@ from __future__ import annotations
 import errno
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from swarmpy.raft import refused
+from swarmpy.raft.disk import make_durable
 from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.snapshot_file import (
     Snapshot,
@@ -69,8 +69,7 @@ class SnapshotStore:
             snapshot = checked(stored, path)
             if name != _name(snapshot.index):
                 raise refused.renamed(path, _name(snapshot.index))
-            with closing(self._disk.append_to(path)) as file:
-                file.sync_now()  # a killed process may not have, and the log is cut for its sake
+            make_durable(self._disk, path)  # the log is cut for its sake
             self._newest, self.index = name, snapshot.index
             self.log_number = stored.log_number
             return snapshot

@@ -19,7 +19,7 @@ EVENTS_KEPT = 1000
 
 _ID = attrgetter("id")
 _as_change = partial(tuple.__new__, RowChange)
-"""Takes a third of the time of `RowChange._make`."""
+"""`RowChange._make` without a call in Python for each row."""
 
 
 class Run(NamedTuple):
