@@ -7,15 +7,18 @@ import sys
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING or sys.version_info >= (3, 13):
+_CANCELS_ANEW = sys.version_info >= (3, 13)
+
+if TYPE_CHECKING:
     TaskGroup = asyncio.TaskGroup  # noqa: TID251  this is the one that all others use
 else:
 
     class TaskGroup(asyncio.TaskGroup):  # noqa: TID251  as above
-        """As of Python 3.13: whoever cancels is heard even if a task fails in the same turn.
+        """Whoever cancels is heard at once, even if a task fails in the same turn.
 
-        Before, the failure alone was raised then. A caller that answers failures with another
-        attempt never knew that it was to end (https://github.com/python/cpython/issues/116720).
+        Python's own raises the failure then. A caller that answers failures with another attempt
+        never knew that it was to end (https://github.com/python/cpython/issues/116720); as of
+        3.13 it is cancelled anew, when that attempt has begun.
         """
 
         async def __aexit__(
@@ -24,13 +27,14 @@ else:
             error: BaseException | None,
             traceback: TracebackType | None,
         ) -> None:
-            was_counted = self._parent_cancel_requested
+            task, was_counted = self._parent_task, self._parent_cancel_requested
             try:
                 await super().__aexit__(kind, error, traceback)
             except BaseExceptionGroup as failures:
-                task = self._parent_task
-                if self._parent_cancel_requested and not was_counted:
+                if self._parent_cancel_requested and not (was_counted or _CANCELS_ANEW):
                     task.uncancel()  # by the group itself while it waited; nobody else's
                 if task.cancelling():
+                    if _CANCELS_ANEW:
+                        await asyncio.sleep(0)  # here, and not in whatever cleans up next
                     raise asyncio.CancelledError from failures
                 raise

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import ctypes
 import errno
-import os
 import platform
 from typing import Final
 
 from swarmpy.errors import WrongState
+from swarmpy.linux import syscall
 
 _NUMBERS: Final = {"x86_64": (248, 250), "aarch64": (217, 219), "riscv64": (217, 219)}
 """(add_key, keyctl)."""
@@ -30,8 +30,8 @@ def put(name: str, key: bytes) -> None:
     """Keep a key under a name; what was there before is replaced. Raises WrongState."""
     add_key, keyctl = _numbers()
     try:
-        serial = _call(add_key, b"user", name.encode(), key, len(key), _USER_KEYRING)
-        _call(keyctl, _SETPERM, serial, _FOR_US)
+        serial = syscall(add_key, b"user", name.encode(), key, len(key), _USER_KEYRING)
+        syscall(keyctl, _SETPERM, serial, _FOR_US)
     except OSError as error:
         raise _refused(error) from error
 
@@ -42,7 +42,7 @@ def find(name: str) -> bytes | None:
     if serial is None:
         return None
     buffer = ctypes.create_string_buffer(_BYTES_MAX)
-    size = _call(_numbers()[1], _READ, serial, buffer, _BYTES_MAX)
+    size = syscall(_numbers()[1], _READ, serial, buffer, _BYTES_MAX)
     return buffer.raw[:size]
 
 
@@ -50,12 +50,12 @@ def remove(name: str) -> None:
     """Forget a key; nothing happens when there is none. Raises WrongState."""
     serial = _search(name)
     if serial is not None:
-        _call(_numbers()[1], _UNLINK, serial, _USER_KEYRING)
+        syscall(_numbers()[1], _UNLINK, serial, _USER_KEYRING)
 
 
 def _search(name: str) -> int | None:
     try:
-        return _call(_numbers()[1], _SEARCH, _USER_KEYRING, b"user", name.encode(), 0)
+        return syscall(_numbers()[1], _SEARCH, _USER_KEYRING, b"user", name.encode(), 0)
     except OSError as error:
         if error.errno in {errno.ENOKEY, errno.EKEYREVOKED, errno.EKEYEXPIRED}:
             return None
@@ -70,17 +70,6 @@ def _numbers() -> tuple[int, int]:
             remedy="choose another source: --key-source file, systemd or passphrase",
         )
     return _NUMBERS[machine]
-
-
-def _call(number: int, *arguments: object) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
-    libc.syscall.restype = ctypes.c_long
-    passed = [ctypes.c_long(a) if isinstance(a, int) else a for a in arguments]
-    result: int = libc.syscall(ctypes.c_long(number), *passed)
-    if result < 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
-    return result
 
 
 def _refused(error: OSError) -> WrongState:

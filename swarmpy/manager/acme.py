@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
@@ -29,6 +28,7 @@ from josepy.jwk import JWK, JWKEC
 from josepy.util import ComparableECKey
 
 from swarmpy.errors import Unavailable
+from swarmpy.linux import memory_file
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.specs_pb2 import AcmeSettings
 from swarmpy.security.host_certificate import challenge_certificate
@@ -108,8 +108,9 @@ class AcmeAccount:
         settings = self._settings
         net = ClientNetwork(self._key, alg=ES256, user_agent="swarmpy", timeout=REQUEST_TIMEOUT_S)
         try:
-            with _file(settings.ca_certificates_pem) as path:
-                net.verify_ssl = path or True  # type: ignore[assignment]  # requests takes a path
+            with memory_file(settings.ca_certificates_pem) as path:
+                if settings.ca_certificates_pem:
+                    net.verify_ssl = path  # type: ignore[assignment]  # requests takes a path
                 url = settings.directory or LETS_ENCRYPT
                 client = ClientV2(ClientV2.get_directory(url, net), net)
                 self._log_in(client)
@@ -137,20 +138,6 @@ def _offered(
             if isinstance(body.chall, kind):
                 return body
     raise errors.ClientError("the server offers neither TLS-ALPN-01 nor HTTP-01")
-
-
-@contextlib.contextmanager
-def _file(data: bytes) -> Iterator[str]:
-    """Give the path of a file that is in memory alone; "" for no data."""
-    if not data:
-        yield ""
-        return
-    file = os.memfd_create("acme-ca", os.MFD_CLOEXEC)
-    try:
-        os.write(file, data)
-        yield f"/proc/self/fd/{file}"
-    finally:
-        os.close(file)
 
 
 def _in_words(error: Exception) -> str:

@@ -15,6 +15,8 @@ import struct
 import weakref
 from typing import Final, Self
 
+from swarmpy.linux import syscall
+
 _IOCB: Final = struct.Struct("=QIIHhIQQqQII")
 _EVENT: Final = struct.Struct("=QQqq")
 _FDSYNC: Final = 3
@@ -29,8 +31,8 @@ class KernelSync:
     """One event loop's queue. It is given back with the last reference to it."""
 
     def __init__(self, calls: tuple[int, int, int, int], context: int) -> None:
-        _, self._destroy, self._getevents, self._submit = calls
-        self._context = ctypes.c_ulong(context)
+        _, destroy, self._getevents, self._submit = calls
+        self._context = context
         self._loop = asyncio.get_running_loop()
         self._eventfd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._iocb = ctypes.create_string_buffer(_IOCB.size)
@@ -40,14 +42,18 @@ class KernelSync:
         self._waiting: dict[int, asyncio.Future[None]] = {}
         self._number = 0
         self._loop.add_reader(self._eventfd, self._done)
-        weakref.finalize(self, _give_back, self._eventfd, self._destroy, context)
+        weakref.finalize(self, _give_back, self._eventfd, destroy, context)
 
     @classmethod
     def open(cls) -> Self | None:
         """Return a queue for the running loop; None where the kernel has none for us."""
         calls = _CALLS.get(platform.machine())
         context = ctypes.c_ulong(0)
-        if calls is None or _syscall(calls[0], _PLACES, ctypes.byref(context)) < 0:
+        if calls is None:
+            return None
+        try:
+            syscall(calls[0], _PLACES, ctypes.byref(context))
+        except OSError:
             return None
         return cls(calls, context.value)
 
@@ -64,7 +70,9 @@ class KernelSync:
         )
         if len(self._waiting) == _PLACES:
             return None
-        if _syscall(self._submit, self._context, 1, self._pointers) < 1:
+        try:
+            syscall(self._submit, self._context, 1, self._pointers)
+        except OSError:
             return None
         durable = self._loop.create_future()
         self._waiting[self._number] = durable
@@ -76,7 +84,7 @@ class KernelSync:
             os.read(self._eventfd, 8)
         except BlockingIOError:
             return
-        count = _syscall(self._getevents, self._context, 0, _PLACES, self._events, None)
+        count = syscall(self._getevents, self._context, 0, _PLACES, self._events, None)
         for position in range(count):
             number, _, result, _ = _EVENT.unpack_from(self._events, position * _EVENT.size)
             durable = self._waiting.pop(number)
@@ -88,13 +96,6 @@ class KernelSync:
                 durable.set_result(None)
 
 
-_libc: Final = ctypes.CDLL(None, use_errno=True)
-
-
-def _syscall(number: int, *arguments: object) -> int:
-    return int(_libc.syscall(ctypes.c_long(number), *arguments))
-
-
 def _give_back(eventfd: int, destroy: int, context: int) -> None:
-    _syscall(destroy, ctypes.c_ulong(context))
+    syscall(destroy, context)
     os.close(eventfd)

@@ -8,6 +8,7 @@ import os
 import signal
 
 from swarmpy.core.container import Container, Exit
+from swarmpy.linux import pidfd_open
 from swarmpy.runtime import cgroup
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process_table import is_supervisor_of
@@ -67,7 +68,7 @@ def signal_of(name: str) -> signal.Signals:
 async def process_end(pid: int) -> None:
     """Return once a process, which need not be a child of ours, has ended."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return
     loop = asyncio.get_running_loop()

@@ -6,10 +6,11 @@ there is to know of certificates.
 
 from __future__ import annotations
 
-import os
 import ssl
 from collections.abc import Iterable
 from typing import Protocol
+
+from swarmpy.linux import memory_file
 
 
 class Papers(Protocol):
@@ -73,11 +74,5 @@ def _trust_and_show(context: ssl.SSLContext, identity: Papers) -> None:
 
 def show(context: ssl.SSLContext, key_pem: bytes, certificate_pem: bytes) -> None:
     """Let a context show a certificate. Raises SSLError: the two do not belong together."""
-    # The ssl module reads keys from files only: this one exists in memory, for a moment.
-    file = os.memfd_create("identity", os.MFD_CLOEXEC)
-    try:
-        with open(file, "wb", closefd=False) as pem:
-            pem.write(key_pem + b"\n" + certificate_pem)
-        context.load_cert_chain(f"/proc/self/fd/{file}")
-    finally:
-        os.close(file)
+    with memory_file(key_pem + b"\n" + certificate_pem) as path:
+        context.load_cert_chain(path)

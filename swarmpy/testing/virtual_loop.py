@@ -46,9 +46,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         _loop: asyncio.AbstractEventLoop,
         coro: Coroutine[Any, Any, T] | Generator[Any, None, T],
         context: contextvars.Context | None = None,
+        name: str | None = None,
     ) -> asyncio.Future[T]:
         self._serial += 1
-        return _SerialTask(coro, self, context, self._serial)
+        task = _SerialTask(coro, self, context, self._serial)
+        task.set_name(name or f"task-{self._serial}")
+        return task
 
     def _describe_waiting(self) -> str:
         tasks = sorted(asyncio.all_tasks(self), key=hash)
@@ -108,7 +111,7 @@ class _SerialTask(asyncio.Task[T]):
         serial: int,
     ) -> None:
         self._serial_number = serial
-        super().__init__(coro, loop=loop, name=f"task-{serial}", context=context)
+        super().__init__(coro, loop=loop, context=context)
 
     def __hash__(self) -> int:
         return self._serial_number

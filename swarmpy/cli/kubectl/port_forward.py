@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Annotated
 
 import typer
@@ -72,10 +73,10 @@ async def _serve(address: str, here: int, host: str, there: int) -> None:
             writer.close()
 
     server = await asyncio.start_server(relay, address, here)
-    async with server:
+    with closing(server):
         port = server.sockets[0].getsockname()[1]
         say([f"Forwarding from {address}:{port} -> {host}:{there}"])
-        await server.serve_forever()
+        await asyncio.Future()  # `serve_forever` would not end while a client stays
 
 
 async def _pour(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+
+from swarmpy.linux import libc
 
 CLONE_NEWNET: Final = 0x4000_0000
 MS_BIND: Final = 4096
@@ -29,7 +30,7 @@ def inside(name: str | None) -> Iterator[None]:
         yield
         return
     with (DIRECTORY / name).open() as there, _back_again():
-        _call("setns", there.fileno(), CLONE_NEWNET)
+        libc("setns", there.fileno(), CLONE_NEWNET)
         yield
 
 
@@ -57,8 +58,8 @@ def create(name: str) -> None:
     place = DIRECTORY / name
     place.touch(mode=0o444)
     with _back_again():
-        _call("unshare", CLONE_NEWNET)
-        _call("mount", bytes(HERE), bytes(place), b"none", MS_BIND, None)
+        libc("unshare", CLONE_NEWNET)
+        libc("mount", bytes(HERE), bytes(place), b"none", MS_BIND, None)
 
 
 def unnamed() -> int:
@@ -68,7 +69,7 @@ def unnamed() -> int:
         OSError: this process may not.
     """
     with _back_again():
-        _call("unshare", CLONE_NEWNET)
+        libc("unshare", CLONE_NEWNET)
         return os.open(HERE, os.O_RDONLY)
 
 
@@ -76,7 +77,7 @@ def remove(name: str) -> None:
     """Forget a namespace; what is in it goes with it. None there: nothing happens."""
     place = DIRECTORY / name
     with contextlib.suppress(OSError):
-        _call("umount2", bytes(place), MNT_DETACH)
+        libc("umount2", bytes(place), MNT_DETACH)
     place.unlink(missing_ok=True)
 
 
@@ -86,11 +87,4 @@ def _back_again() -> Iterator[None]:
         try:
             yield
         finally:
-            _call("setns", here.fileno(), CLONE_NEWNET)
-
-
-def _call(function: str, *arguments: int | bytes | None) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
-    if getattr(libc, function)(*arguments):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+            libc("setns", here.fileno(), CLONE_NEWNET)
