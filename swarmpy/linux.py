@@ -1,4 +1,4 @@
-"""Calls of the kernel that Python does not have, or not in every build.
+"""What Linux can, and Python does not offer, or not in every build.
 
 Those of conda and uv are made against an old C library, and lack `os.memfd_create` and
 `os.pidfd_open` wherever they run. Everything here raises OSError.
@@ -7,15 +7,28 @@ Those of conda and uv are made against an old C library, and lack `os.memfd_crea
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC: Final = 1
+_CALLS: Final = {
+    "add_key": (248, 217),
+    "bpf": (321, 280),
+    "io_destroy": (207, 1),
+    "io_getevents": (208, 4),
+    "io_setup": (206, 0),
+    "io_submit": (209, 2),
+    "keyctl": (250, 219),
+}
+"""Their numbers on x86_64, and in asm-generic/unistd.h."""
+_COLUMN: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}.get(os.uname().machine)
 _PIDFD_OPEN: Final = 434
-"""Calls this young have one number on all processors."""
+"""Calls this young have one number on all of them, and on others."""
 
 
 def libc(function: str, *arguments: object) -> int:
@@ -27,14 +40,17 @@ def libc(function: str, *arguments: object) -> int:
     return result
 
 
-def syscall(*arguments: object) -> int:
-    """Return what the kernel answers to a call's number and its arguments."""
-    return libc("syscall", *[ctypes.c_long(a) if isinstance(a, int) else a for a in arguments])
+def syscall(name: str, *arguments: object) -> int:
+    """Return what the kernel answers to a call that the C library has no function for."""
+    if _COLUMN is None or ctypes.sizeof(ctypes.c_long) != 8:
+        raise OSError(errno.ENOSYS, f"{name} is not known on this processor")
+    words = [ctypes.c_long(one) if isinstance(one, int) else one for one in arguments]
+    return libc("syscall", _CALLS[name][_COLUMN], *words)
 
 
 def pidfd_open(pid: int) -> int:
     """Return a descriptor that can be read once a process has ended."""
-    return syscall(_PIDFD_OPEN, pid, 0)
+    return libc("syscall", _PIDFD_OPEN, pid, 0)
 
 
 @contextmanager
@@ -44,3 +60,14 @@ def memory_file(data: bytes) -> Iterator[str]:
         file.write(data)
         file.flush()
         yield f"/proc/self/fd/{file.fileno()}"
+
+
+def claim(name: str) -> socket.socket:
+    """Return what one process of a network namespace can have, until it closes that or ends."""
+    sock = socket.socket(socket.AF_UNIX)
+    try:
+        sock.bind(f"\0swarmpy-{name}")
+    except OSError:
+        sock.close()
+        raise
+    return sock

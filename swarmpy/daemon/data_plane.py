@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from swarmpy.daemon.overlay import needs_overlays
+from swarmpy import linux
+from swarmpy.daemon.overlay import needs_overlays, why_unable
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
@@ -31,11 +32,6 @@ from swarmpy.seams import Clock, DataPlane, Disk
 
 DRAIN_S: Final = 5.0
 """How long a daemon that stops lets open connections of published ports go on."""
-CLAIM: Final = "\0swarmpy-nftables"
-"""An abstract socket: there is one of a name in a network namespace, for as long as its owner
-lives."""
-
-
 TRIALS: Final[Mapping[str, Callable[[], None]]] = {"nftables": check, "ipvs": check_ipvs}
 """What of the kernel can carry traffic, the best first; each raises where it cannot."""
 KERNELS: Final[Mapping[str, Callable[[], Tables]]] = {"nftables": Kernel, "ipvs": IpvsKernel}
@@ -48,23 +44,15 @@ class Choice:
     why: str
 
 
-class KernelClaim:
-    """The right to write kernel rules here, which one node has."""
-
-    def __init__(self) -> None:
-        """Raises WrongState when another node has it."""
-        self._socket = socket.socket(socket.AF_UNIX)
-        try:
-            self._socket.bind(CLAIM)
-        except OSError as error:
-            self._socket.close()
-            raise WrongState(
-                "another node on this machine has the kernel's tables",
-                remedy="give it --data-plane mesh, or let it leave",
-            ) from error
-
-    def release(self) -> None:
-        self._socket.close()
+def claim_kernel() -> socket.socket:
+    """Return the right to write kernel rules here. Raises WrongState when another node has it."""
+    try:
+        return linux.claim("nftables")
+    except OSError as error:
+        raise WrongState(
+            "another node on this machine has the kernel's tables",
+            remedy="give it --data-plane mesh, or let it leave",
+        ) from error
 
 
 def choose(settings: Settings) -> Choice:
@@ -115,7 +103,7 @@ def open_data_plane(
     choice = choose(settings)
     if choice.name != "mesh":
         try:
-            claim = KernelClaim()
+            claim = claim_kernel()
         except WrongState as error:
             if settings.data_plane != "auto":
                 raise
@@ -125,12 +113,14 @@ def open_data_plane(
                 _take_away(settings.state_dir)
             disk.replace(_note(settings.state_dir), choice.name.encode())
             mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S)
-            parts = mesh, clock, settings.published_on, claim.release
+            parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
             return NftablesRouter(*parts, node=_ipv4(settings.advertise_address)), choice
     remove_rules(settings.state_dir, disk)
-    has_bridges = settings.runtime != "process" and not needs_overlays(settings)
+    has_bridges = settings.runtime != "process" and not (
+        needs_overlays(settings) and why_unable(settings)
+    )
     router = VirtualMeshRouter if has_bridges and may_build() else MeshRouter
     return router(host, clock, rng, drain_s=DRAIN_S), choice
 
@@ -150,11 +140,8 @@ def remove_rules(state_dir: Path, disk: Disk) -> None:
     """
     if not written_by(state_dir):
         return
-    claim = KernelClaim()
-    try:
+    with claim_kernel():
         _take_away(state_dir)
-    finally:
-        claim.release()
     disk.remove(_note(state_dir))
 
 

@@ -8,14 +8,11 @@ from __future__ import annotations
 
 import ctypes
 import errno
-import platform
 from typing import Final
 
 from swarmpy.errors import WrongState
 from swarmpy.linux import syscall
 
-_NUMBERS: Final = {"x86_64": (248, 250), "aarch64": (217, 219), "riscv64": (217, 219)}
-"""(add_key, keyctl)."""
 _USER_KEYRING: Final = -4
 _SETPERM: Final = 5
 _UNLINK: Final = 9
@@ -28,10 +25,9 @@ _BYTES_MAX: Final = 4096
 
 def put(name: str, key: bytes) -> None:
     """Keep a key under a name; what was there before is replaced. Raises WrongState."""
-    add_key, keyctl = _numbers()
     try:
-        serial = syscall(add_key, b"user", name.encode(), key, len(key), _USER_KEYRING)
-        syscall(keyctl, _SETPERM, serial, _FOR_US)
+        serial = syscall("add_key", b"user", name.encode(), key, len(key), _USER_KEYRING)
+        syscall("keyctl", _SETPERM, serial, _FOR_US)
     except OSError as error:
         raise _refused(error) from error
 
@@ -42,7 +38,7 @@ def find(name: str) -> bytes | None:
     if serial is None:
         return None
     buffer = ctypes.create_string_buffer(_BYTES_MAX)
-    size = syscall(_numbers()[1], _READ, serial, buffer, _BYTES_MAX)
+    size = syscall("keyctl", _READ, serial, buffer, _BYTES_MAX)
     return buffer.raw[:size]
 
 
@@ -50,26 +46,16 @@ def remove(name: str) -> None:
     """Forget a key; nothing happens when there is none. Raises WrongState."""
     serial = _search(name)
     if serial is not None:
-        syscall(_numbers()[1], _UNLINK, serial, _USER_KEYRING)
+        syscall("keyctl", _UNLINK, serial, _USER_KEYRING)
 
 
 def _search(name: str) -> int | None:
     try:
-        return syscall(_numbers()[1], _SEARCH, _USER_KEYRING, b"user", name.encode(), 0)
+        return syscall("keyctl", _SEARCH, _USER_KEYRING, b"user", name.encode(), 0)
     except OSError as error:
         if error.errno in {errno.ENOKEY, errno.EKEYREVOKED, errno.EKEYEXPIRED}:
             return None
         raise _refused(error) from error
-
-
-def _numbers() -> tuple[int, int]:
-    machine = platform.machine()
-    if machine not in _NUMBERS:
-        raise WrongState(
-            f"the kernel's keyring cannot be used on {machine}",
-            remedy="choose another source: --key-source file, systemd or passphrase",
-        )
-    return _NUMBERS[machine]
 
 
 def _refused(error: OSError) -> WrongState:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
-import platform
 import struct
 import weakref
 from typing import Final, Self
@@ -23,15 +22,12 @@ _FDSYNC: Final = 3
 _TELL_EVENTFD: Final = 1
 _PLACES: Final = 16
 """Syncs at once; the log needs one, a snapshot another."""
-_CALLS: Final = {"x86_64": (206, 207, 208, 209), "aarch64": (0, 1, 4, 2)}
-"""Numbers of io_setup, io_destroy, io_getevents and io_submit."""
 
 
 class KernelSync:
     """One event loop's queue. It is given back with the last reference to it."""
 
-    def __init__(self, calls: tuple[int, int, int, int], context: int) -> None:
-        _, destroy, self._getevents, self._submit = calls
+    def __init__(self, context: int) -> None:
         self._context = context
         self._loop = asyncio.get_running_loop()
         self._eventfd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -42,20 +38,17 @@ class KernelSync:
         self._waiting: dict[int, asyncio.Future[None]] = {}
         self._number = 0
         self._loop.add_reader(self._eventfd, self._done)
-        weakref.finalize(self, _give_back, self._eventfd, destroy, context)
+        weakref.finalize(self, _give_back, self._eventfd, context)
 
     @classmethod
     def open(cls) -> Self | None:
         """Return a queue for the running loop; None where the kernel has none for us."""
-        calls = _CALLS.get(platform.machine())
         context = ctypes.c_ulong(0)
-        if calls is None:
-            return None
         try:
-            syscall(calls[0], _PLACES, ctypes.byref(context))
+            syscall("io_setup", _PLACES, ctypes.byref(context))
         except OSError:
             return None
-        return cls(calls, context.value)
+        return cls(context.value)
 
     def fdatasync(self, descriptor: int) -> asyncio.Future[None] | None:
         """Return a future that is done when what was written to the file is durable.
@@ -71,7 +64,7 @@ class KernelSync:
         if len(self._waiting) == _PLACES:
             return None
         try:
-            syscall(self._submit, self._context, 1, self._pointers)
+            syscall("io_submit", self._context, 1, self._pointers)
         except OSError:
             return None
         durable = self._loop.create_future()
@@ -84,7 +77,7 @@ class KernelSync:
             os.read(self._eventfd, 8)
         except BlockingIOError:
             return
-        count = syscall(self._getevents, self._context, 0, _PLACES, self._events, None)
+        count = syscall("io_getevents", self._context, 0, _PLACES, self._events, None)
         for position in range(count):
             number, _, result, _ = _EVENT.unpack_from(self._events, position * _EVENT.size)
             durable = self._waiting.pop(number)
@@ -96,6 +89,6 @@ class KernelSync:
                 durable.set_result(None)
 
 
-def _give_back(eventfd: int, destroy: int, context: int) -> None:
-    syscall(destroy, context)
+def _give_back(eventfd: int, context: int) -> None:
+    syscall("io_destroy", context)
     os.close(eventfd)

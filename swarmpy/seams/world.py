@@ -194,7 +194,7 @@ class DataPlane(Protocol):
 
     @property
     def carries_virtual_addresses(self) -> bool:
-        """Without, the names of services have to mean their tasks on this node."""
+        """As well as tasks' own. Without, the names of services mean their tasks on this node."""
 
     @property
     def carries_virtual_ports(self) -> bool:

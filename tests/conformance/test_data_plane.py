@@ -7,7 +7,7 @@ import pytest
 from swarmpy.core.protocol import PROTOCOLS, TCP, UDP
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Promise
 from tests.dataplane.namespaces import require_namespaces
-from tests.dataplane.stages import loopback, machines, pretended, spoken
+from tests.dataplane.stages import loopback, machines, pretended, spoken, virtual_mesh
 
 promises = pytest.mark.parametrize("promise", PROMISES, ids=lambda one: one.__name__)
 with_virtual = pytest.mark.parametrize(
@@ -19,6 +19,14 @@ with_virtual = pytest.mark.parametrize(
 @promises
 async def test_mesh(promise: Promise, protocol: str) -> None:
     async with loopback() as stage:
+        await promise(stage, protocol)
+
+
+@pytest.mark.parametrize("protocol", [TCP, UDP])
+@pytest.mark.parametrize("promise", VIRTUAL_PROMISES, ids=lambda one: one.__name__)
+async def test_mesh_on_a_network(promise: Promise, protocol: str) -> None:
+    require_namespaces()
+    async with machines(virtual_mesh) as stage:
         await promise(stage, protocol)
 
 

@@ -15,8 +15,8 @@ from swarmpy.daemon import data_plane
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.data_plane import (
     Choice,
-    KernelClaim,
     choose,
+    claim_kernel,
     open_data_plane,
     remove_rules,
     written_by,
@@ -117,7 +117,7 @@ async def test_one_node_of_a_machine_has_the_kernels_tables(tmp_path: Path) -> N
             assert isinstance(other, MeshRouter)
             assert "another node on this machine" in choice.why
             with pytest.raises(WrongState, match="another node"):
-                KernelClaim()
+                claim_kernel()
             await plane.start()
             await plane.close()
             await other.close()

@@ -9,6 +9,7 @@ import random
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from functools import partial
+from typing import Any
 
 from swarmpy.core.affinity import drawn
 from swarmpy.core.protocol import SCTP, TCP, UDP
@@ -16,6 +17,7 @@ from swarmpy.core.routing import Endpoint, Listener, Virtual, VirtualPort
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.ports import SOCKETS
+from swarmpy.dataplane.mesh.virtual import VirtualMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.seams import Clock, DataPlane
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
@@ -139,10 +141,10 @@ class Loopback:
         return client
 
     async def ask_virtual(self, protocol: str, task: str) -> str:
-        raise NotImplementedError("the mesh router carries no virtual addresses")
+        raise NotImplementedError("virtual addresses need a network")
 
     async def ask_port(self, protocol: str, task: str) -> str:
-        raise NotImplementedError("the mesh router carries no virtual addresses")
+        raise NotImplementedError("virtual addresses need a network")
 
     async def settled(self) -> None: ...
 
@@ -286,6 +288,16 @@ class Machines:
         with self.machines["node"].socket(*SOCKETS[protocol]) as sock:
             sock.bind(("0.0.0.0", self.port))
             yield
+
+
+class SettledMesh(VirtualMeshRouter):
+    async def settle(self) -> None:
+        """All is done when a table is installed."""
+
+
+def virtual_mesh(*_: object) -> Any:
+    """Return what stands in for the kernel's rules in `machines`."""
+    return SettledMesh("127.0.0.1", SystemClock(), random.Random(1), drain_s=0.2)
 
 
 def wired() -> dict[str, Machine]:

@@ -15,8 +15,7 @@ def balancer_of(names: str, seed: int = 1) -> Balancer:
 
 
 def offer(balancer: Balancer, names: str) -> None:
-    addresses = {Endpoint(name, 80, name): (name, 80) for name in names}
-    balancer.set_endpoints([Endpoint(name, 80, name) for name in names], addresses)
+    balancer.set_endpoints([Endpoint(name, 80, name) for name in names])
 
 
 @given(st.integers(0, 1000), st.sampled_from(["a", "abc", "abcdefgh"]))

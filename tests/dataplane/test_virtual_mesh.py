@@ -1,39 +1,32 @@
-"""Load balancers' addresses by the mesh router, on a bridge with Docker's rules."""
+"""Virtual addresses by the mesh router, on a bridge with Docker's rules."""
 
 from __future__ import annotations
 
 import asyncio
-import random
+import socket
 from collections.abc import AsyncIterator
-from typing import Any
+from contextlib import AsyncExitStack
+from itertools import count, product
 
 import pytest
 
 from swarmpy.core.protocol import TCP, UDP
 from swarmpy.core.routing import Listener, RoutingTable, VirtualPort
-from swarmpy.daemon.clock import SystemClock
-from swarmpy.dataplane.mesh.virtual import KEEP_EVERY_S, VirtualMeshRouter
+from swarmpy.dataplane.mesh.callers import STRANGERS_MAX, Callers
+from swarmpy.dataplane.mesh.virtual import KEEP_EVERY_S
+from swarmpy.dataplane.overlay.namespace import DIRECTORY
 from swarmpy.testing.conformance.data_plane import (
     NOBODY,
-    a_port_of_an_address_leads_to_the_ports_that_it_should,
+    virtual,
 )
-from tests.dataplane.namespaces import require_namespaces
-from tests.dataplane.stages import NODE, Machines, machines
-
-
-class Router(VirtualMeshRouter):
-    async def settle(self) -> None:
-        """All is done when a table is installed."""
-
-
-def router(*_: object) -> Any:
-    return Router("127.0.0.1", SystemClock(), random.Random(1), drain_s=0.2)
+from tests.dataplane.namespaces import Machine, require_namespaces
+from tests.dataplane.stages import GATEWAY, NODE, Machines, machines, virtual_mesh
 
 
 @pytest.fixture
 async def stage() -> AsyncIterator[Machines]:
     require_namespaces()
-    async with machines(router) as made:
+    async with machines(virtual_mesh) as made:
         yield made
 
 
@@ -44,8 +37,54 @@ def to(stage: Machines, task: str) -> RoutingTable:
 
 
 @pytest.mark.parametrize("protocol", [TCP, UDP])
-async def test_it_keeps_the_promise_of_the_kernel_s_rules(stage: Machines, protocol: str) -> None:
-    await a_port_of_an_address_leads_to_the_ports_that_it_should(stage, protocol)
+async def test_each_port_leads_to_the_same_of_a_task_that_sees_who_asks(
+    stage: Machines, protocol: str
+) -> None:
+    await stage.plane.install(virtual(stage, "a"))
+    assert await stage.ask_port(protocol, "c") == NOBODY
+    async with AsyncExitStack() as stack:
+        await stage.serve(stack, "a", "0.0.0.0", stage.virtual_port, protocol)
+        for ask, task in product((stage.ask_port, stage.ask_virtual), "bc"):
+            assert await ask(protocol, task) == "a"
+            assert stage.seen == stage.address(task)
+        assert await stage.ask_port(protocol, "node") == "a"
+        assert stage.seen == GATEWAY
+
+
+async def test_a_caller_is_whoever_has_its_address_on_the_bridge_now(stage: Machines) -> None:
+    node = stage.machines["node"]
+    address, callers = stage.address("c"), Callers(socket.if_nametoindex("br0"))
+    stage.machines["other"].ip("addr", "add", "10.5.0.77/24", "dev", "lo")
+    assert callers.namespace_of("10.5.0.77") is None, "it is not on the bridge"
+    assert callers.namespace_of(address) == DIRECTORY / stage.machines["c"].name
+    for name in ("first", "second"):
+        passing = Machine(name)
+        try:
+            passing.plug(node, "br0", name, "10.5.0.7/24")
+            assert callers.namespace_of("10.5.0.7") == DIRECTORY / passing.name
+        finally:
+            passing.remove()
+
+
+async def test_made_up_addresses_are_not_looked_for_without_end(
+    stage: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    callers, looks = Callers(socket.if_nametoindex("br0")), count()
+    look = callers._look
+    monkeypatch.setattr(callers, "_look", lambda: (next(looks), look())[1])
+    assert not any(callers.namespace_of(f"10.5.0.{number}") for number in range(100, 200))
+    assert callers.namespace_of(stage.address("c"))
+    assert next(looks) == STRANGERS_MAX
+
+
+async def test_named_ports_are_carried_where_the_kernel_cannot_steer(
+    stage: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmpy.dataplane.mesh.steering._LOOKUP_PROGRAM", 9999)
+    assert not await stage.plane.install(virtual(stage, "a"))
+    assert await stage.ask_virtual(TCP, "c") == NOBODY
+    await stage.plane.install(to(stage, "a"))
+    assert await stage.ask_port(TCP, "c") == "a"
 
 
 async def test_it_takes_no_port_answers_no_stranger_and_leaves_nothing(stage: Machines) -> None:
@@ -65,7 +104,7 @@ async def test_it_takes_no_port_answers_no_stranger_and_leaves_nothing(stage: Ma
 
 
 async def test_of_two_nodes_on_a_machine_the_second_takes_over(stage: Machines) -> None:
-    first, second = stage.plane, router()
+    first, second = stage.plane, virtual_mesh()
     await second.start()
     await first.install(to(stage, "a"))
     await second.install(to(stage, "b"))

@@ -69,12 +69,12 @@ class Cluster:
         self.swarmpy(host, "init", *self._flags(host), *further)
         self.members.append(host)
 
-    def join(self, host: Host, role: str) -> None:
+    def join(self, host: Host, role: str, *further: str) -> None:
         token = self.swarmpy(
             self.members[0], "token", "create", "--role", role, "--quiet"
         ).stdout.strip()
         address = f"{self.members[0].address}:2377"
-        self.swarmpy(host, "join", address, "--token", token, *self._flags(host))
+        self.swarmpy(host, "join", address, "--token", token, *self._flags(host), *further)
         self.members.append(host)
 
     def _flags(self, host: Host) -> list[str]:

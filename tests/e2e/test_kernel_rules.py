@@ -378,3 +378,18 @@ def test_leaving_takes_every_rule_away(cluster: Cluster) -> None:
     assert "swarmpy" not in leaver.exec("ip", "link")
     assert "fwmark" not in leaver.exec("ip", "rule")
     assert not Path(state_dir).exists()
+
+
+def test_a_node_without_kernel_rules_reaches_the_same_addresses(cluster: Cluster) -> None:
+    *others, plain = cluster.hosts
+    cluster.join(plain, "worker", "--data-plane", "mesh")
+    until(lambda: names_of([plain], "t_ask"), 30, "it has a task that asks")
+    address = virtual_addresses(cluster, "t_web")["t_wide"]
+    own = plain.docker("exec", container(plain, "t_ask"), "ip", "-o", "addr")
+    for asked, service in ((address, "t_web"), ("site:8000", "t_green")):
+        until(lambda: all(ask_often(plain, "t_ask", asked, 10)), 30, f"{asked} answers")  # noqa: B023
+        names, seen = map(set, zip(*ask_often(plain, "t_ask", asked, 60), strict=True))
+        assert len(names & names_of(others, service)) >= 2
+        assert f"{seen.pop().removeprefix('[::ffff:').rstrip(']')}/" in own
+        assert not seen, "tasks see who asks"
+    assert "table ip swarmpy\n" not in plain.exec("nft", "list", "tables")

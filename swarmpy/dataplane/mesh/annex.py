@@ -11,58 +11,81 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Collection
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from hashlib import sha256
 from typing import Self
 
+import structlog
 from pyroute2 import IPRoute
 
 from swarmpy.core.overlay import gateway_of
+from swarmpy.core.routing import Listener
+from swarmpy.dataplane.mesh.callers import Callers, addresses_in
+from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
+from swarmpy.dataplane.mesh.steering import Steering
 from swarmpy.dataplane.overlay.namespace import inside, unnamed
+from swarmpy.linux import claim
+
+log = structlog.get_logger()
 
 INNER = "eth0"
 ARP_REQUEST = bytes.fromhex("0001 0800 06 04 0001")
 TO_ALL = (INNER, 0x0806, 0, 0, b"\xff" * 6)
 
 
-class Annex:
+class Annex(Place):
     """Of the nodes that share a machine, one has it."""
 
-    def __init__(self, subnet: str, claim: socket.socket) -> None:
+    def __init__(self, subnet: str, held: socket.socket) -> None:
+        super().__init__("")
         self._subnet = subnet
-        self._claim = claim
+        self._claim = held
         self._namespace = unnamed()
         self._mark = sha256(subnet.encode()).digest()[:5]
         self._outer = f"swa{self._mark.hex()}"
         self._plugged: tuple[int, int] | None = None
         """The numbers of the outer end and of the bridge."""
         self._addresses: set[str] = set()
+        self._callers: Callers | None = None
+        self._steering: Steering | None = None
+        try:
+            self._steering = Steering(self._namespace)
+        except OSError as error:
+            log.warning("only_named_ports_carried", subnet=subnet, why=f"no sk_lookup: {error}")
 
     @classmethod
     def claimed(cls, subnet: str) -> Self | None:
-        """Return that of a network; None while another node has it."""
-        claim = socket.socket(socket.AF_UNIX)
+        """Return that of a network; None while another node has it. Raises OSError."""
         try:
-            claim.bind(f"\0swarmpy-annex {subnet}")
-            return cls(subnet, claim)
+            held = claim(f"annex {subnet}")
         except OSError:
-            claim.close()
             return None
+        return cls(subnet, held)
 
-    def inside(self) -> AbstractContextManager[None]:
-        """Give a block whose new sockets are in there."""
-        return inside(f"/proc/self/fd/{self._namespace}")
+    def open(self, listener: Listener) -> socket.socket:
+        with self._inside():
+            return super().open(listener)
+
+    def lead_to(self, sock: socket.socket, listener: Listener) -> None:
+        if listener.port == EVERY_PORT and self._steering is not None:
+            self._steering.lead_to(sock)
+
+    def socket_for(self, client: str, family: int, kind: int) -> socket.socket:
+        with inside(self._callers.namespace_of(client) if self._callers else None):
+            return super().socket_for(client, family, kind)
 
     def keep(self, addresses: Collection[str]) -> None:
-        """Have exactly these, once the engine has made the bridge. Raises OSError, NetlinkError."""
-        with IPRoute() as route:
-            bridges = [one["index"] for one in route.get_addr(address=gateway_of(self._subnet))]
-            if not bridges:
-                return
-            if (*route.link_lookup(ifname=self._outer), bridges[0]) != self._plugged:
-                self._plug(route, bridges[0])
+        """Have exactly these, once the bridge is there. Raises OSError, NetlinkError."""
+        bridge = addresses_in(None).get(gateway_of(self._subnet))
+        if bridge is None:
+            return
+        if self._callers is None or (self._outer_index(), bridge) != self._plugged:
+            self._callers = Callers(bridge)
+            with IPRoute() as route:
+                self._plug(route, bridge)
+        self._callers.forget_strangers()
         if changed := self._addresses.symmetric_difference(addresses):
-            with self.inside(), IPRoute() as route:
+            with self._inside(), IPRoute() as route:
                 index = socket.if_nametoindex(INNER)
                 for address in sorted(changed):
                     verb = "add" if address in addresses else "del"
@@ -72,13 +95,23 @@ class Annex:
                 _announce(changed & self._addresses)
 
     def close(self) -> None:
-        """Leave it to another node. Raises as `keep`."""
+        """Leave it to another node; no port may be open in it. Raises as `keep`."""
         try:
             with IPRoute() as route:
                 self._unplug(route)
         finally:
+            if self._steering is not None:
+                self._steering.close()
             os.close(self._namespace)
             self._claim.close()
+
+    def _inside(self) -> AbstractContextManager[None]:
+        return inside(f"/proc/self/fd/{self._namespace}")
+
+    def _outer_index(self) -> int | None:
+        with suppress(OSError):
+            return socket.if_nametoindex(self._outer)
+        return None
 
     def _plug(self, route: IPRoute, bridge: int) -> None:
         """The inner end has one MAC address whoever has it, for containers remember that; the
@@ -93,13 +126,13 @@ class Annex:
         )
         [outer] = route.link_lookup(ifname=self._outer)
         route.link("set", index=outer, master=bridge, state="up")
-        with self.inside(), IPRoute() as there:
+        with self._inside(), IPRoute() as there:
             there.link("set", index=socket.if_nametoindex(INNER), state="up")
         self._plugged, self._addresses = (outer, bridge), set()
 
     def _unplug(self, route: IPRoute) -> None:
         """Also what is left of a daemon that has just died."""
-        for index in route.link_lookup(ifname=self._outer):
+        if index := self._outer_index():
             route.link("del", index=index)
 
 

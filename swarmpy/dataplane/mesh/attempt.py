@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 
 from swarmpy.core.http.proxy_protocol import told
 from swarmpy.dataplane.mesh.balance import Balancer, Target
+from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.ports import close_with_reset
 from swarmpy.dataplane.mesh.reactor import FAILED, WRITABLE, Reactor
 
@@ -16,9 +17,10 @@ TRIES: Final = 3
 """Endpoints, one after the other, for one connection."""
 CONNECT_TIMEOUT_S: Final = 2.0
 
-_STREAM: Final = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
 _UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
 
+Caller: TypeAlias = tuple[socket.socket, str, int, Place]
+"""A client that was accepted: its address, and at which port and where it asks."""
 Found: TypeAlias = tuple[socket.socket, Target]
 """Connected to an endpoint, and which one that is."""
 
@@ -32,6 +34,8 @@ class Attempt:
         "_began_s",
         "_on_end",
         "_pending",
+        "_place",
+        "_port",
         "_reactor",
         "_tried",
         "client",
@@ -41,16 +45,14 @@ class Attempt:
         self,
         reactor: Reactor,
         balancer: Balancer,
-        client: socket.socket,
-        address: str,
+        caller: Caller,
         on_end: Callable[[Attempt, Found | None], None],
     ) -> None:
-        """Take over `client`; `on_end` gets it back, with whom it has found or closed."""
-        self.client = client
+        """Take over a client; `on_end` gets it back, with whom it has found or closed."""
+        self.client, self._address, self._port, self._place = caller
         self._reactor = reactor
         self._balancer = balancer
         self._on_end = on_end
-        self._address = address
         self._tried: list[Target] = []
         self._pending: Found | None = None
 
@@ -80,11 +82,11 @@ class Attempt:
     def _connect(self, target: Target) -> bool:
         """Begin to connect; False when that fails at once."""
         try:
-            server = socket.socket(target.family, _STREAM)
+            server = self._place.socket_for(self._address, target.family, socket.SOCK_STREAM)
         except OSError:  # no file descriptor left
             return False
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if server.connect_ex(target.address) not in _UNDER_WAY:
+        if server.connect_ex(target.address(self._port)) not in _UNDER_WAY:
             server.close()
             return False
         target.open += 1
@@ -103,8 +105,7 @@ class Attempt:
         """Tell the endpoint who asks, if it wants to know; return False when somebody has gone."""
         if self._balancer.tells_client:
             try:
-                port, asked = self.client.getpeername()[1], self.client.getsockname()[1]
-                server.send(told(self._address, port, asked))
+                server.send(told(self._address, self.client.getpeername()[1], self._port))
             except OSError:
                 return False
         return True

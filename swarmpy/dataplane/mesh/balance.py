@@ -10,33 +10,35 @@ from __future__ import annotations
 import random
 import socket
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from collections.abc import Collection, Sequence
+from typing import Final
 
 from swarmpy.core.affinity import drawn
 from swarmpy.core.routing import Endpoint
+from swarmpy.dataplane.mesh.place import EVERY_PORT
 
 AVOIDED_S: Final = 5.0
 """How long an endpoint that refused gets nothing while others are there. Longer wastes a task
 that has just come up; shorter makes clients wait for connects that fail."""
 
-SocketAddress: TypeAlias = tuple[Any, ...]
-"""What socket.connect takes."""
-
 
 class Target:
     """An endpoint, and how it does."""
 
-    __slots__ = ("address", "avoided_until_s", "endpoint", "family", "open", "weight")
+    __slots__ = ("avoided_until_s", "endpoint", "family", "open", "weight")
 
-    def __init__(self, endpoint: Endpoint, address: SocketAddress) -> None:
+    def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
-        self.address = address
-        self.family = socket.AF_INET6 if len(address) == 4 else socket.AF_INET
+        self.family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
         self.open = 0
         """Connections that it has now."""
         self.avoided_until_s = 0.0
         self.weight = 1
+
+    def address(self, asked_port: int) -> tuple[str, int]:
+        """Return what to connect to for a client."""
+        host, port = self.endpoint.host, self.endpoint.port
+        return host, asked_port if port == EVERY_PORT else port
 
 
 class Balancer:
@@ -60,18 +62,11 @@ class Balancer:
     def __len__(self) -> int:
         return len(self._targets)
 
-    def set_endpoints(
-        self, endpoints: Sequence[Endpoint], addresses: Mapping[Endpoint, SocketAddress]
-    ) -> None:
+    def set_endpoints(self, endpoints: Sequence[Endpoint]) -> None:
         """Offer exactly these from now on; those that stay keep their counts."""
-        before = self._targets
-        self._targets = {}
+        self._targets = {one: self._targets.get(one) or Target(one) for one in endpoints}
         for endpoint, weight in Counter(endpoints).items():
-            target, address = before.get(endpoint), addresses[endpoint]
-            if target is None or target.address != address:
-                target = Target(endpoint, address)
-            target.weight = weight
-            self._targets[endpoint] = target
+            self._targets[endpoint].weight = weight
         self._all = [self._targets[endpoint] for endpoint in endpoints]
 
     def pick(self, now_s: float, tried: Collection[Target] = (), client: str = "") -> Target | None:
@@ -94,5 +89,6 @@ class Balancer:
         return one if one.open * other.weight <= other.open * one.weight else other
 
     def refused(self, target: Target, now_s: float) -> None:
-        """Avoid a target for a while."""
-        target.avoided_until_s = self._avoids_until_s = now_s + AVOIDED_S
+        """Avoid a target for a while; not for being asked at a port that none may have."""
+        if target.endpoint.port != EVERY_PORT:
+            target.avoided_until_s = self._avoids_until_s = now_s + AVOIDED_S

@@ -7,14 +7,14 @@ import concurrent.futures
 import random
 import threading
 from collections.abc import Callable, Mapping
-from contextlib import nullcontext
 from typing import Final, TypeVar
 
 import structlog
 
-from swarmpy.core.routing import RoutingTable
+from swarmpy.core.routing import Listener, RoutingTable
+from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.reactor import Reactor
-from swarmpy.dataplane.mesh.switchboard import Place, Switchboard
+from swarmpy.dataplane.mesh.switchboard import Switchboard
 from swarmpy.dataplane.resolve import Resolver
 from swarmpy.seams import Clock
 
@@ -41,20 +41,22 @@ class MeshRouter:
         rng: random.Random,
         *,
         drain_s: float = DRAIN_S,
-        place: Place = nullcontext,
+        place: Callable[[Listener], Place] | None = None,
     ) -> None:
         """Publish on `listen_host`: "0.0.0.0", "::" (IPv4 as well) or one address.
 
-        `drain_s` is how long open connections may go on after `close`.
+        `drain_s` is how long open connections may go on after `close`. `place` says where a
+        port is to be, if not there.
         """
-        self._host = listen_host
         self._not_kept: set[str] = set()
         """Network policies, which only a kernel can enforce."""
         self._clock = clock
         self._drain_s = drain_s
         self._resolver = Resolver()
         self._reactor = Reactor(clock)
-        self._switchboard = Switchboard(self._reactor, listen_host, rng, place)
+        self._switchboard = Switchboard(
+            self._reactor, listen_host, rng, place or (lambda _: Place(listen_host))
+        )
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
 
     async def start(self) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager
 from typing import Final, TypeAlias
 
 from swarmpy.core.changes import without
 from swarmpy.core.protocol import TCP, UDP
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable
-from swarmpy.dataplane.mesh.balance import Balancer, SocketAddress
+from swarmpy.dataplane.mesh.balance import Balancer
+from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.ports import served_by_others, why_not
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.tcp_listener import TcpListener
@@ -21,8 +21,6 @@ from swarmpy.dataplane.sync import difference
 CARRIED: Final = frozenset({TCP, UDP})
 Unopened: TypeAlias = dict[tuple[str, int], str]
 """(protocol, port) -> why it is not open."""
-Place: TypeAlias = Callable[[Listener], AbstractContextManager[object]]
-"""Gives a block in the network namespace that a port is to be in."""
 
 
 class Switchboard:
@@ -31,7 +29,9 @@ class Switchboard:
     Called between the reactor's events, never during one: so it may close ports at once.
     """
 
-    def __init__(self, reactor: Reactor, host: str, rng: random.Random, place: Place) -> None:
+    def __init__(
+        self, reactor: Reactor, host: str, rng: random.Random, place: Callable[[Listener], Place]
+    ) -> None:
         self._reactor = reactor
         self._host = host
         self._rng = rng
@@ -97,25 +97,19 @@ class Switchboard:
         """Send new connections to exactly these; open the port if need be. Raises OSError."""
         port = self._ports.get(listener)
         if port is None:
-            with self._place(listener):
-                port = self._ports[listener] = self._open(listener)
-        port.balancer.set_endpoints(offered, {one: _socket_address(one) for one in offered})
+            port = self._ports[listener] = self._open(listener)
+        port.balancer.set_endpoints(offered)
         try:
-            with self._place(listener):
-                port.refresh()
+            port.refresh()
         except OSError:
             self._close(listener)
             raise
 
     def _open(self, listener: Listener) -> TcpListener | UdpListener:
-        balancer = Balancer(self._rng)
+        balancer, place = Balancer(self._rng), self._place(listener)
         if listener.protocol == UDP:
-            return UdpListener(self._reactor, balancer, self._host, listener)
-        return TcpListener(self._reactor, balancer, self._host, listener, self._traffic)
+            return UdpListener(self._reactor, balancer, place, listener)
+        return TcpListener(self._reactor, balancer, place, listener, self._traffic)
 
     def _close(self, listener: Listener) -> None:
         self._ports.pop(listener).close()
-
-
-def _socket_address(one: Endpoint) -> SocketAddress:
-    return (one.host, one.port, 0, 0) if ":" in one.host else (one.host, one.port)

@@ -7,7 +7,7 @@ from typing import Final
 
 from swarmpy.core.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer
-from swarmpy.dataplane.mesh.ports import open_port
+from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
 from swarmpy.dataplane.mesh.traffic import Traffic
 
@@ -24,27 +24,33 @@ class TcpListener:
     """One port. Without endpoints it is bound but does not listen, so the kernel refuses."""
 
     def __init__(
-        self, reactor: Reactor, balancer: Balancer, host: str, listener: Listener, traffic: Traffic
+        self,
+        reactor: Reactor,
+        balancer: Balancer,
+        place: Place,
+        listener: Listener,
+        traffic: Traffic,
     ) -> None:
         """Open the port. Raises OSError."""
         self.balancer = balancer
         self._reactor = reactor
         self._traffic = traffic
-        self._host = host
+        self._place = place
         self._listener = listener
         self._listening = False
-        self._sock = open_port(host, listener)
+        self._sock = place.open(listener)
 
     def refresh(self) -> None:
         """Listen while there are endpoints. Raises OSError when the port was taken meanwhile."""
         wanted = len(self.balancer) > 0
         if wanted and not self._listening:
             self._sock.listen(BACKLOG)
+            self._place.lead_to(self._sock, self._listener)
             self._reactor.watch(self._sock.fileno(), READABLE, self._accept)
         elif self._listening and not wanted:
             self._reactor.unwatch(self._sock.fileno())
             self._sock.close()
-            self._sock = open_port(self._host, self._listener)
+            self._sock = self._place.open(self._listener)
         self._listening = wanted
 
     def close(self) -> None:
@@ -68,7 +74,9 @@ class TcpListener:
                     return
                 continue  # that one client gave up before it was accepted
             client.setblocking(False)
-            self._traffic.begin(client, address[0].removeprefix("::ffff:"), self.balancer)
+            port = self._listener.port or client.getsockname()[1]
+            caller = client, address[0].removeprefix("::ffff:"), port, self._place
+            self._traffic.begin(caller, self.balancer)
 
     def _pause(self) -> None:
         sock = self._sock

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Iterator
 from typing import Final
 
 from swarmpy.core.routing import Endpoint
-from swarmpy.dataplane.mesh.attempt import Attempt, Found
+from swarmpy.dataplane.mesh.attempt import Attempt, Caller, Found
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.relay import Relay
@@ -43,9 +42,9 @@ class Traffic:
     def full(self) -> bool:
         return len(self._attempts) + len(self._relays) >= CONNECTIONS_MAX
 
-    def begin(self, client: socket.socket, address: str, balancer: Balancer) -> None:
+    def begin(self, caller: Caller, balancer: Balancer) -> None:
         """Take over a client that was accepted."""
-        attempt = Attempt(self._reactor, balancer, client, address, self._found)
+        attempt = Attempt(self._reactor, balancer, caller, self._found)
         self._attempts.add(attempt)
         if not self._looks:
             self._look_later()

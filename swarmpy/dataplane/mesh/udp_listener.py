@@ -6,11 +6,12 @@ import socket
 import struct
 from collections import OrderedDict
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
 from swarmpy.core.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
-from swarmpy.dataplane.mesh.ports import open_port
+from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
 
 IDLE_S: Final = 30.0
@@ -22,21 +23,25 @@ CLIENTS_MAX: Final = 1024
 DATAGRAMS_PER_TURN: Final = 64
 DATAGRAM_MAX_BYTES: Final = 65_535
 
-IP_PKTINFO: Final = 8  # linux/in.h; the socket module does not name it
-_ANCILLARY_BYTES: Final = socket.CMSG_SPACE(20)
+IP_PKTINFO, IP_ORIGDSTADDR = 8, 20  # linux/in.h; the socket module does not name them
+_ANCILLARY_BYTES: Final = 2 * socket.CMSG_SPACE(20)
 
-Client: TypeAlias = tuple[Any, bytes]
-"""Where a client sends from, and the pktinfo of our address that it sends to: on a machine with
-several addresses the answer must come from that very one."""
+Client: TypeAlias = tuple[Any, bytes, int]
+"""Where a client sends from, the pktinfo of our address that it sends to, and the port: where
+there are several, the answer must come from that very one."""
 
 
 class Association:
     """One client and its endpoint."""
 
-    __slots__ = ("last_s", "sock", "target")
+    __slots__ = ("back", "last_s", "sock", "target")
 
-    def __init__(self, sock: socket.socket, target: Target, now_s: float) -> None:
+    def __init__(
+        self, sock: socket.socket, back: socket.socket, target: Target, now_s: float
+    ) -> None:
         self.sock = sock
+        self.back = back
+        """What the client is answered by."""
         self.target = target
         self.last_s = now_s
 
@@ -44,13 +49,19 @@ class Association:
 class UdpListener:
     """One port."""
 
-    def __init__(self, reactor: Reactor, balancer: Balancer, host: str, listener: Listener) -> None:
+    def __init__(
+        self, reactor: Reactor, balancer: Balancer, place: Place, listener: Listener
+    ) -> None:
         """Open the port. Raises OSError."""
         self.balancer = balancer
         self._reactor = reactor
         self._buffer = memoryview(bytearray(DATAGRAM_MAX_BYTES))
         self._associations: OrderedDict[Client, Association] = OrderedDict()
-        self._sock = open_port(host, listener)
+        self._place = place
+        self._listener = listener
+        self._sock = place.open(listener)
+        if listener.port == EVERY_PORT:
+            self._sock.setsockopt(socket.IPPROTO_IP, IP_ORIGDSTADDR, 1)
         if self._sock.family == socket.AF_INET6:
             self._sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         else:
@@ -60,6 +71,7 @@ class UdpListener:
 
     def refresh(self) -> None:
         """Let go of clients whose endpoint has left; their next datagram finds another."""
+        self._place.lead_to(self._sock, self._listener)
         for client, association in list(self._associations.items()):
             if association.target not in self.balancer:
                 self._forget(client)
@@ -80,7 +92,7 @@ class UdpListener:
                 )
             except OSError:
                 return
-            client = (address, _own_address(ancillary))
+            client = (address, _own_address(ancillary), self._listener.port or _port(ancillary))
             association = self._associations.get(client) or self._associate(client)
             if association is None:
                 continue
@@ -95,29 +107,31 @@ class UdpListener:
 
     def _associate(self, client: Client) -> Association | None:
         now_s = self._reactor.now_s
-        target = self.balancer.pick(now_s, client=client[0][0].removeprefix("::ffff:"))
+        host, port = client[0][0].removeprefix("::ffff:"), client[2]
+        target = self.balancer.pick(now_s, client=host)
         if target is None:
             return None
         if len(self._associations) >= CLIENTS_MAX:
             self._forget(next(iter(self._associations)))
         try:
-            sock = socket.socket(target.family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+            sock = self._place.socket_for(host, target.family, socket.SOCK_DGRAM)
         except OSError:  # no file descriptor left
             return None
-        association = Association(sock, target, now_s)
+        association = Association(sock, self._sock, target, now_s)
         target.open += 1
         self._associations[client] = association
         try:
-            sock.connect(target.address)
+            sock.connect(target.address(port))
+            if self._listener.port == EVERY_PORT:
+                association.back = self._place.open(replace(self._listener, port=port))
         except OSError:
-            self._reactor.retire(sock)
             self._refused(client, association)
             return None
         self._reactor.watch(sock.fileno(), READABLE, self._answerer(client, association))
         return association
 
     def _answerer(self, client: Client, association: Association) -> Callable[[int], None]:
-        address, own_address = client
+        address, own_address, _ = client
         if self._sock.family == socket.AF_INET6:
             ancillary = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, own_address)
         else:
@@ -134,7 +148,7 @@ class UdpListener:
                     return
                 association.last_s = self._reactor.now_s
                 try:
-                    self._sock.sendmsg([self._buffer[:length]], [ancillary], 0, address)
+                    association.back.sendmsg([self._buffer[:length]], [ancillary], 0, address)
                 except OSError:
                     continue  # datagrams may be lost
 
@@ -148,6 +162,8 @@ class UdpListener:
         association = self._associations.pop(client)
         association.target.open -= 1
         self._reactor.retire(association.sock)
+        if association.back is not self._sock:
+            association.back.close()
 
     def _sweep(self) -> None:
         silent_since_s = self._reactor.now_s - IDLE_S
@@ -166,3 +182,8 @@ def _own_address(ancillary: list[tuple[int, int, bytes]]) -> bytes:
         if level == socket.IPPROTO_IPV6 and kind == socket.IPV6_PKTINFO:
             return data
     return b""
+
+
+def _port(ancillary: list[tuple[int, int, bytes]]) -> int:
+    """Return the one that a datagram was sent to."""
+    return next(int.from_bytes(data[2:4]) for _, kind, data in ancillary if kind == IP_ORIGDSTADDR)

@@ -1,26 +1,30 @@
-"""The mesh router for load balancers' addresses, too, where networks are bridges of one engine.
+"""The mesh router for virtual addresses, too, where it may make network namespaces.
 
-Only ports that are named can be listened on. On an overlay it would not do: tasks of other nodes
-answer to their own gateway.
+It takes a connection before it knows whether a task will: whoever waits for a database's port to
+open would be misled. So names go on to mean the tasks, but for those of load balancers that name
+their ports, which tasks need not have.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeAlias
 
 import structlog
 from pyroute2 import NetlinkError
 
 from swarmpy.core.affinity import ByClient
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.changes import Derived
+from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
 from swarmpy.dataplane.mesh.annex import Annex
+from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.router import MeshRouter
+from swarmpy.dataplane.mesh.switchboard import CARRIED
+from swarmpy.dataplane.sync import Ports
 from swarmpy.seams import Clock
 
 log = structlog.get_logger()
@@ -30,9 +34,11 @@ KEEP_EVERY_S: Final = 2.0
 DRAIN_S: Final = 0.2
 """Of a node that ends: meanwhile nobody takes new connections."""
 
+Leads: TypeAlias = tuple[tuple[str, int], ...]
+
 
 class VirtualMeshRouter(MeshRouter):
-    """A second router listens in the annexes, and asks tasks from this machine."""
+    """A second router listens in the annexes, and asks tasks in their callers' names."""
 
     carries_virtual_ports = True
 
@@ -48,6 +54,8 @@ class VirtualMeshRouter(MeshRouter):
         """By subnet."""
         self._subnets: Mapping[str, str] = {}
         """By virtual address."""
+        self._named = Derived[VirtualPort, Leads, Ports](_named_port)
+        self._whole = Derived[Virtual, tuple[str, ...], Ports](_every_port)
 
     async def start(self) -> None:
         await super().start()
@@ -69,49 +77,61 @@ class VirtualMeshRouter(MeshRouter):
 
     async def close(self) -> None:
         await self._second.close()
-        await self._in_thread({})
+        await self._in_thread(self._give_up, set(self._annexes))
         self._thread_of_annexes.shutdown()
         await super().close()
 
     async def _follow(self) -> Mapping[tuple[str, int], str]:
         async with self._lock:
             table = self._table
-            # One whose last task has left stays: what is open goes on, what comes is refused.
-            held = {*self._subnets, *(port.address for port in table.ports)}
-            self._subnets = {o.address: o.subnet for o in table.virtual if o.address in held}
-            if not held:
+            if not (table.virtual or self._annexes):
                 return {}
-            await self._in_thread(self._subnets)
-            return await self._second.install(self._ours(table))
+            self._subnets = {one.address: one.subnet for one in table.virtual}
+            wanted = set(self._subnets.values())
+            await self._in_thread(self._build, wanted)
+            unopened = await self._second.install(self._ours(table))
+            await self._in_thread(self._give_up, self._annexes.keys() - wanted)
+            return unopened
 
-    async def _in_thread(self, subnets: Mapping[str, str]) -> None:
-        await asyncio.wrap_future(self._thread_of_annexes.submit(self._build, subnets))
-
-    def _build(self, subnets: Mapping[str, str]) -> None:
-        wanted: dict[str, set[str]] = {}
-        for address, subnet in subnets.items():
-            wanted.setdefault(subnet, set()).add(address)
-        for subnet in self._annexes.keys() | wanted.keys():
+    async def _in_thread(self, work: Callable[[str], None], subnets: Iterable[str]) -> None:
+        for subnet in subnets:
             try:
-                if subnet not in wanted:
-                    self._annexes.pop(subnet).close()
-                elif annex := self._annexes.get(subnet) or Annex.claimed(subnet):
-                    self._annexes[subnet] = annex
-                    annex.keep(wanted[subnet])
+                await asyncio.wrap_future(self._thread_of_annexes.submit(work, subnet))
             except (OSError, NetlinkError) as error:
                 log.warning("virtual_addresses_not_kept", subnet=subnet, error=str(error))
 
+    def _build(self, subnet: str) -> None:
+        if annex := self._annexes.get(subnet) or Annex.claimed(subnet):
+            self._annexes[subnet] = annex
+            annex.keep({address for address, its in self._subnets.items() if its == subnet})
+
+    def _give_up(self, subnet: str) -> None:
+        self._annexes.pop(subnet).close()
+
     def _ours(self, table: RoutingTable) -> RoutingTable:
         """Return the ports in this node's annexes, as if they were published there."""
+        each = (*self._named.of(table.ports).values(), *self._whole.of(table.virtual).values())
         ports = {
-            replace(port.listener, address=port.address): leads
-            for port, leads in table.ports.items()
-            if self._subnets[port.address] in self._annexes
+            listener: behind
+            for some in each
+            for listener, behind in some.items()
+            if self._subnets[listener.address] in self._annexes
         }
-        return RoutingTable(
-            {one: tuple(Endpoint(at, to, at) for at, to in leads) for one, leads in ports.items()},
-            by_client=frozenset(one for one, leads in ports.items() if isinstance(leads, ByClient)),
-        )
+        sticky = (port for port, leads in table.ports.items() if isinstance(leads, ByClient))
+        return RoutingTable(ports, by_client=frozenset(map(_listener, sticky)))
 
-    def _place(self, listener: Listener) -> AbstractContextManager[None]:
-        return self._annexes[self._subnets[listener.address]].inside()
+    def _place(self, listener: Listener) -> Annex:
+        return self._annexes[self._subnets[listener.address]]
+
+
+def _listener(port: VirtualPort) -> Listener:
+    return replace(port.listener, address=port.address)
+
+
+def _named_port(port: VirtualPort, leads: Leads) -> Ports:
+    return {_listener(port): tuple(Endpoint(at, to, at) for at, to in leads)}
+
+
+def _every_port(virtual: Virtual, tasks: tuple[str, ...]) -> Ports:
+    behind = tuple(Endpoint(at, EVERY_PORT, at) for at in tasks)
+    return {Listener(one, EVERY_PORT, virtual.address): behind for one in CARRIED if behind}

@@ -19,7 +19,7 @@ DIRECTORY: Final = Path("/run/netns")
 
 
 @contextlib.contextmanager
-def inside(name: str | None) -> Iterator[None]:
+def inside(name: str | Path | None) -> Iterator[None]:
     """Be in the namespace of a name, or of a file's path, or stay where this thread is. Sockets
     that are made here stay there.
 

@@ -1,0 +1,98 @@
+"""Finds the network namespace of a container by its address, so that we can ask in its name.
+
+A node has no address of its own on an overlay: tasks of other nodes would answer to their own
+gateway. From the caller's namespace they are reached as the caller reaches them, and see who it is.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from pyroute2.netlink.rtnl import RTM_GETADDR, RTM_GETLINK, RTM_GETNSID
+
+from swarmpy.dataplane.nftables.netlink import ROUTE, Message, Netlink, attribute, attributes
+from swarmpy.dataplane.overlay.namespace import DIRECTORY, inside
+
+STRANGERS_MAX: Final = 16
+"""Addresses that are looked for in vain, until they are forgotten: a sender may make them up, and
+each look holds up traffic for some milliseconds."""
+
+_ADDRESS: Final = struct.Struct("=B3xi")
+_LINK_BYTES, _NAMESPACE_BYTES = 16, 4
+_IFA_LOCAL, _IFLA_MASTER, _IFLA_LINK_NETNSID, _NETNSA_NSID, _NETNSA_FD = 2, 10, 37, 1, 3
+
+
+class Callers:
+    """Those on one bridge. None of them is held open: a namespace ends with its container."""
+
+    def __init__(self, bridge: int) -> None:
+        self._bridge = struct.pack("=i", bridge)
+        self._known: dict[str, tuple[Path, int]] = {}
+        """By address: a file that is the namespace, as long as it has this inode."""
+        self._strangers: set[str] = set()
+
+    def namespace_of(self, address: str) -> Path | None:
+        """Return it; None of the machine itself, and of who is not found. Raises OSError."""
+        may_look = address not in self._strangers and len(self._strangers) < STRANGERS_MAX
+        if (found := self._remembered(address)) is None and may_look:
+            self._known = dict(self._look())
+            if (found := self._remembered(address)) is None:
+                self._strangers.add(address)
+        return found
+
+    def forget_strangers(self) -> None:
+        """Look for them again when they come. Any thread may call this."""
+        self._strangers = set()
+
+    def _remembered(self, address: str) -> Path | None:
+        with suppress(KeyError, OSError):
+            path, inode = self._known[address]
+            if path.stat().st_ino == inode:
+                return path
+        return None
+
+    def _look(self) -> Iterator[tuple[str, tuple[Path, int]]]:
+        """Anybody can make a namespace with any address: only who is on the bridge counts."""
+        with closing(Netlink(ROUTE)) as route:
+            asked = Message(
+                RTM_GETLINK, 0, bytes(_LINK_BYTES) + attribute(_IFLA_MASTER, self._bridge)
+            )
+            ports = [attributes(link[_LINK_BYTES:]) for link in route.listed(asked)]
+            plugged = {port.get(_IFLA_LINK_NETNSID) for port in ports}
+            for inode, path in _namespaces().items():
+                with suppress(OSError):  # it has just ended
+                    if _id_of(route, path) in plugged:
+                        yield from ((address, (path, inode)) for address in addresses_in(path))
+
+
+def addresses_in(namespace: Path | None) -> dict[str, int]:
+    """Return IPv4 address -> the number of the interface that has it. Raises OSError."""
+    asked = Message(RTM_GETADDR, 0, _ADDRESS.pack(socket.AF_INET, 0))
+    found: dict[str, int] = {}
+    with inside(namespace), closing(Netlink(ROUTE)) as route:
+        for body in route.listed(asked):
+            address = socket.inet_ntoa(attributes(body[_ADDRESS.size :])[_IFA_LOCAL])
+            found.setdefault(address, _ADDRESS.unpack_from(body)[1])
+    return found
+
+
+def _namespaces() -> dict[int, Path]:
+    """Return those with a name or a process, by inode."""
+    found: dict[int, Path] = {}
+    for path in (*DIRECTORY.glob("*"), *(one / "ns/net" for one in Path("/proc").glob("[0-9]*"))):
+        with suppress(OSError):
+            found.setdefault(path.stat().st_ino, path)
+    return found
+
+
+def _id_of(route: Netlink, namespace: Path) -> bytes:
+    with namespace.open() as file:
+        asked = bytes(_NAMESPACE_BYTES) + attribute(_NETNSA_FD, struct.pack("=I", file.fileno()))
+        return attributes(route.ask(Message(RTM_GETNSID, 0, asked))[_NAMESPACE_BYTES:])[
+            _NETNSA_NSID
+        ]
