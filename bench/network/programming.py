@@ -6,6 +6,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import cycle
 
 from swarmpy.core.routing import Listener, Virtual
 from swarmpy.dataplane.nftables.kernel import Kernel
@@ -15,6 +16,7 @@ from tests.dataplane.namespaces import Machine
 SUBNET = "10.64.0.0/10"
 ENDPOINTS = 10
 ROUNDS = 7
+CHANGES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +41,11 @@ def _times() -> Iterator[Time]:
             ("published ports", Rules(published=_published(count))),
         ):
             yield Time(f"{count} {what} in one transaction", _median(_writer(kernel, rules)))
-            kernel.write(rules)
-            other = _without_one(rules)
-            turns = iter([other, rules] * ROUNDS)
-            changes = _median(lambda turns=turns: _timed(lambda: kernel.write(next(turns))))
-            yield Time(f"one endpoint of {count} {what}", changes)
+            for how, kept in (("replaced", ENDPOINTS), ("added or removed", ENDPOINTS - 1)):
+                kernel.write(rules)
+                turns = cycle([_with_another(rules, kept), rules])
+                took = _median(lambda t=turns: _timed(lambda: kernel.write(next(t))), CHANGES)
+                yield Time(f"one endpoint of {count} {what} {how}", took)
         kernel.remove()
     kernel.close()
 
@@ -74,12 +76,12 @@ def _published(count: int) -> dict[Listener, tuple[Hop, ...]]:
     }
 
 
-def _without_one(rules: Rules) -> Rules:
-    if rules.virtual:
-        first = next(iter(rules.virtual))
-        return Rules(virtual={**rules.virtual, first: rules.virtual[first][:-1]})
-    port = next(iter(rules.published))
-    return Rules(published={**rules.published, port: rules.published[port][:-1]})
+def _with_another(rules: Rules, kept: int) -> Rules:
+    """Return them with another last endpoint for one service, which then has so many."""
+    field = "virtual" if rules.virtual else "published"
+    each = getattr(rules, field)
+    first, second, *_ = each
+    return Rules(**{field: {**each, first: (*each[first][:-1], each[second][-1])[:kept]}})
 
 
 def _timed(work: Callable[[], None]) -> float:
@@ -88,5 +90,5 @@ def _timed(work: Callable[[], None]) -> float:
     return (time.perf_counter() - began) * 1e3
 
 
-def _median(measured: Callable[[], float]) -> float:
-    return statistics.median(measured() for _ in range(ROUNDS))
+def _median(measured: Callable[[], float], rounds: int = ROUNDS) -> float:
+    return statistics.median(measured() for _ in range(rounds))

@@ -126,6 +126,11 @@ def test_one_change_touches_what_changed_however_large_the_table_is() -> None:
     one = Virtual("10.5.0.7", "10.5.0.0/16")
     commands = changes(Rules(virtual=many), Rules(virtual={**many, one: ("10.5.250.1",)}))
     assert len(commands) < 600
+    replaced = Rules(virtual={**many, one: ("10.5.250.1", "10.5.250.3")})
+    assert changes(Rules(virtual=many), replaced).splitlines() == [
+        "delete element ip swarmpy tasks { 10.5.0.7 . 1 }",
+        "add element ip swarmpy tasks { 10.5.0.7 . 1 : 10.5.250.3 }",
+    ]
 
 
 def test_a_task_here_is_reached_at_its_own_address_and_others_at_their_nodes() -> None:

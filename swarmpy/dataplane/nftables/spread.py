@@ -1,0 +1,118 @@
+"""The three things that lead to one of several tasks, in nft's own language. Pure.
+
+Each has a map of verdicts, which says how a slot is chosen, and maps of the slots. Only what
+differs is written: a new verdict has the kernel check all the others, a microsecond for each.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+from swarmpy.core.affinity import SLOTS, ByClient
+from swarmpy.core.changes import changed_keys
+from swarmpy.core.protocol import PROTOCOLS
+from swarmpy.core.routing import Listener, Virtual, VirtualPort
+from swarmpy.dataplane.nftables.commands import chain, elements
+from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
+from swarmpy.dataplane.nftables.wanted import Hop
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+@dataclass(frozen=True)
+class Spread(Generic[K, V]):
+    """One of the three: a K leads to some Vs."""
+
+    name: str
+    """Of its map of verdicts, and how those of its chains begin."""
+    key: Callable[[K], str]
+    """In that map."""
+    slots: Callable[[K], tuple[str, str]]
+    """The map of its slots, and how their keys begin."""
+    value: Callable[[V], str]
+    rules: Callable[[str], Iterable[str]]
+    """Of a chain, from the expression that gives a slot."""
+
+    def steps(self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]]) -> Iterator[str]:
+        """Yield the commands that lead from `old` to `new`."""
+        gone, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
+        ways: set[str] = set()
+        for one in changed_keys(old, new):
+            had, has = old.get(one, ()), new.get(one, ())
+            name, head = self.slots(one)
+            gone[name] += [f"{head} . {slot}" for slot in _unlike(had, has)]
+            added[name] += [f"{head} . {n} : {self.value(has[n])}" for n in _unlike(has, had)]
+            if had and _way(had) != _way(has):
+                gone[self.name].append(self.key(one))
+            if has and _way(had) != _way(has):
+                added[self.name].append(f"{self.key(one)} : goto {self.name}/{_way(has)}")
+                ways.add(_way(has))
+        for way in sorted(ways and ways - _some_ways(old)):
+            yield from chain(f"{self.name}/{way}", self.rules(_chosen(way)))
+        for verb, maps in (("delete", gone), ("add", added)):
+            for name, each in maps.items():
+                yield from elements(verb, name, each)
+
+
+def _unlike(ours: Sequence[V], theirs: Sequence[V]) -> list[int]:
+    """Return the slots in which the others have something else, or nothing."""
+    both = enumerate(zip(ours, theirs, strict=False))
+    return [*(slot for slot, (a, b) in both if a != b), *range(len(theirs), len(ours))]
+
+
+def _way(slots: Sized) -> str:
+    """Return how one of these is chosen, as the name of the chain that does it: "3", "client"."""
+    return "client" if slots and isinstance(slots, ByClient) else str(len(slots))
+
+
+def _some_ways(written: Mapping[K, Sized]) -> set[str]:
+    """Return ways for which there is a chain; one for each number of slots."""
+    unlike = dict(zip(map(len, written.values()), written.values(), strict=True))
+    return set(map(_way, unlike.values()))
+
+
+def _chosen(way: str) -> str:
+    if way == "client":
+        return f"jhash ip saddr mod {SLOTS} seed 0x5350"  # the same on every node
+    return f"numgen random mod {way}"
+
+
+def _to_hops(slot: str) -> Iterator[str]:
+    yield f"ct mark set ct mark | {PUBLISHED_MARK}"
+    yield f"{FLOWS} ct mark set ct mark | {FLOW_MARK}"
+    for protocol in PROTOCOLS:
+        yield f"dnat ip to {protocol} dport . {slot} map @{protocol}_hops"
+
+
+def _to_targets(slot: str) -> Iterator[str]:
+    yield f"ip daddr @external ct mark set ct mark | {PUBLISHED_MARK}"
+    yield f"ip daddr @external {FLOWS} ct mark set ct mark | {FLOW_MARK}"
+    for protocol in PROTOCOLS:
+        yield f"dnat ip to ip daddr . {protocol} dport . {slot} map @{protocol}_targets"
+
+
+VIRTUAL: Final = Spread[Virtual, str](
+    "virtual",
+    key=lambda one: one.address,
+    slots=lambda one: ("tasks", one.address),
+    value=str,
+    rules=lambda slot: [f"dnat to ip daddr . {slot} map @tasks"],
+)
+PUBLISHED: Final = Spread[Listener, Hop](
+    "published",
+    key=lambda one: f"{one.protocol} . {one.port}",
+    slots=lambda one: (f"{one.protocol}_hops", str(one.port)),
+    value=lambda hop: f"{hop.address} . {hop.port}",
+    rules=_to_hops,
+)
+VIRTUAL_PORTS: Final = Spread[VirtualPort, tuple[str, int]](
+    "virtual_ports",
+    key=lambda one: f"{one.address} . {PUBLISHED.key(one.listener)}",
+    slots=lambda one: (f"{one.listener.protocol}_targets", f"{one.address} . {one.listener.port}"),
+    value=lambda lead: f"{lead[0]} . {lead[1]}",
+    rules=_to_targets,
+)
