@@ -10,6 +10,7 @@ import ctypes
 import errno
 import os
 import socket
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -26,7 +27,8 @@ _CALLS: Final = {
     "keyctl": (250, 219),
 }
 """Their numbers on x86_64, and in asm-generic/unistd.h."""
-_COLUMN: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}.get(os.uname().machine)
+_COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
+_COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else None
 _PIDFD_OPEN: Final = 434
 """Calls this young have one number on all of them, and on others."""
 
@@ -41,11 +43,13 @@ def libc(function: str, *arguments: object) -> int:
 
 
 def syscall(name: str, *arguments: object) -> int:
-    """Return what the kernel answers to a call that the C library has no function for."""
-    if _COLUMN is None or ctypes.sizeof(ctypes.c_long) != 8:
+    """Return what the kernel answers to a call that the C library has no function for.
+
+    Numbers are passed as C's `int`; a wider one has to be a `ctypes.c_ulong`.
+    """
+    if _COLUMN is None:
         raise OSError(errno.ENOSYS, f"{name} is not known on this processor")
-    words = [ctypes.c_long(one) if isinstance(one, int) else one for one in arguments]
-    return libc("syscall", _CALLS[name][_COLUMN], *words)
+    return libc("syscall", _CALLS[name][_COLUMN], *arguments)
 
 
 def pidfd_open(pid: int) -> int:

@@ -122,7 +122,7 @@ class Core:
 
     @property
     def term(self) -> int:
-        return int(self._core._SyncObj__raftCurrentTerm)  # noqa: SLF001
+        return self._core._SyncObj__raftCurrentTerm  # type: ignore[no-any-return]  # noqa: SLF001
 
     @property
     def leader_id(self) -> str | None:
@@ -131,11 +131,11 @@ class Core:
 
     @property
     def commit_index(self) -> int:
-        return int(self._core._SyncObj__raftCommitIndex)  # noqa: SLF001
+        return self._core._SyncObj__raftCommitIndex  # type: ignore[no-any-return]  # noqa: SLF001
 
     @property
     def applied_index(self) -> int:
-        return int(self._core._SyncObj__raftLastApplied)  # noqa: SLF001
+        return self._core._SyncObj__raftLastApplied  # type: ignore[no-any-return]  # noqa: SLF001
 
     @property
     def leads_fully(self) -> bool:

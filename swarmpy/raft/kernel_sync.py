@@ -27,7 +27,7 @@ _PLACES: Final = 16
 class KernelSync:
     """One event loop's queue. It is given back with the last reference to it."""
 
-    def __init__(self, context: int) -> None:
+    def __init__(self, context: ctypes.c_ulong) -> None:
         self._context = context
         self._loop = asyncio.get_running_loop()
         self._eventfd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -48,7 +48,7 @@ class KernelSync:
             syscall("io_setup", _PLACES, ctypes.byref(context))
         except OSError:
             return None
-        return cls(context.value)
+        return cls(context)
 
     def fdatasync(self, descriptor: int) -> asyncio.Future[None] | None:
         """Return a future that is done when what was written to the file is durable.
@@ -89,6 +89,6 @@ class KernelSync:
                 durable.set_result(None)
 
 
-def _give_back(eventfd: int, context: int) -> None:
+def _give_back(eventfd: int, context: ctypes.c_ulong) -> None:
     syscall("io_destroy", context)
     os.close(eventfd)

@@ -18,7 +18,8 @@ class RaftLog:
     """Entries first_index..last_index; there is always at least one.
 
     `durable_index` is the highest entry that would survive a crash now: nothing above it may
-    be acknowledged to anybody.
+    be acknowledged to anybody. `members` is the newest membership, committed or not, which came
+    with the entry `members_index`.
     """
 
     def __init__(self, segments: Segments) -> None:
@@ -37,6 +38,7 @@ class RaftLog:
         self._syncing_index = 1
         self._floor: tuple[int, Members] = (1, {})
         self._configurations: list[tuple[int, Members]] = []
+        self._take_stock()
 
     # --- start
 
@@ -98,26 +100,8 @@ class RaftLog:
         return self._segments.newest_number
 
     @property
-    def first_index(self) -> int:
-        return self.entries[0][1]
-
-    @property
-    def last_index(self) -> int:
-        return self.entries[-1][1]
-
-    @property
     def last_term(self) -> int:
         return self.entries[-1][2]
-
-    @property
-    def members(self) -> Members:
-        """The newest membership, committed or not."""
-        return self._configurations[-1][1] if self._configurations else self._floor[1]
-
-    @property
-    def members_index(self) -> int:
-        """The entry that `members` came with."""
-        return self._configurations[-1][0] if self._configurations else self._floor[0]
 
     def members_at(self, index: int) -> Members:
         """Return the membership that held at an entry."""
@@ -164,8 +148,8 @@ class RaftLog:
 
     def restart_at(self, index: int, term: int, members: Members) -> None:
         """Drop everything: a durable snapshot holds all entries up to `index`."""
-        self._restart((NO_OP_COMMAND, index, term))
         self._floor = (index, members)
+        self._restart((NO_OP_COMMAND, index, term))
         self.durable_index = self._written_index = self._syncing_index = index
         self._segments.put(RaftRecord(base=RaftBase(index=index, term=term)))
 
@@ -185,11 +169,13 @@ class RaftLog:
         """Take the membership at a durable snapshot from it, not from the entries before."""
         self._floor = (snapshot_index, members)
         self._configurations = [c for c in self._configurations if c[0] > snapshot_index]
+        self._take_stock()
 
     def forget_below(self, index: int) -> None:
         """Drop entries below `index` from memory; a snapshot must hold it."""
         assert self.first_index <= index <= self._floor[0]
         del self.entries[: index - self.first_index]
+        self._take_stock()
 
     # --- disk
 
@@ -236,6 +222,14 @@ class RaftLog:
     def _ballot(self) -> RaftBallot:
         return RaftBallot(term=self.term, voted_for=self.voted_for or "", log_id=self.log_id)
 
+    def _take_stock(self) -> None:
+        """Note what is asked a hundred times for each change."""
+        self.first_index: int = self.entries[0][1]
+        self.last_index: int = self.entries[-1][1]
+        newest = self._configurations[-1] if self._configurations else self._floor
+        self.members_index: int = newest[0]
+        self.members: Members = newest[1]
+
     def _add(self, entries: list[Entry]) -> None:
         self.entries += entries
         for command, index, _ in entries:
@@ -244,6 +238,7 @@ class RaftLog:
                 members = members_in(command)
                 assert members is not None
                 self._configurations.append((index, members))
+        self._take_stock()
 
     def _cut(self, index: int) -> None:
         del self.entries[index - self.first_index :]
@@ -251,7 +246,9 @@ class RaftLog:
         self.durable_index = min(self.durable_index, index - 1)
         self._written_index = min(self._written_index, index - 1)
         self._syncing_index = min(self._syncing_index, index - 1)
+        self._take_stock()
 
     def _restart(self, base: Entry) -> None:
         self.entries = [base]
         self._configurations = []
+        self._take_stock()

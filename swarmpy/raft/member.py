@@ -150,8 +150,8 @@ class Member:
             self._receive(*self._inbox.popleft())
         if self.core.role is not Role.LEADER:
             self._write()  # first of all: a leader waits for it
-        with self._full_disk:
-            self._elections.tick()
+            with self._full_disk:
+                self._elections.tick()
         self._append_proposals()
         if self.core.commit():
             # Before what is committed is applied: followers wait for it.

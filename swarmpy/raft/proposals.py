@@ -28,6 +28,7 @@ class Proposals:
     def __init__(self, log: RaftLog, settings: RaftSettings) -> None:
         self.paused = False
         """Nothing new is appended while the lead is being handed over."""
+        self._loop = asyncio.get_running_loop()
         self._log = log
         self._settings = settings
         self._queue: deque[_Proposal] = deque()
@@ -43,7 +44,7 @@ class Proposals:
 
     def room(self) -> asyncio.Future[None]:
         """Return a future that is done when there may be room: look again then."""
-        room: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        room: asyncio.Future[None] = self._loop.create_future()
         self._want_room.append(room)
         return room
 
@@ -61,7 +62,7 @@ class Proposals:
 
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command for the next turn; the future gives its index once applied."""
-        applied: asyncio.Future[int] = asyncio.Future()
+        applied: asyncio.Future[int] = asyncio.Future(loop=self._loop)
         self._queue.append((command, applied))
         return applied
 
