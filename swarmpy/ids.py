@@ -9,7 +9,7 @@ ALPHABET: Final = "0123456789abcdefghijklmnopqrstuvwxyz"
 LENGTH: Final = 16
 """Characters of an id: 82 bits, so two swarms' ids do not meet either."""
 
-_MADE_AT_ONCE: Final = 64
+_MADE_AT_ONCE: Final = 512
 """At most: a few bytes of chance are thrown away."""
 
 

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import statistics
 import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 
 from bench.raft.etcd import Etcd
 from bench.raft.report import row
@@ -18,45 +19,44 @@ CALLERS = 4
 
 
 async def bulk(client: Client, etcd: Etcd, rounds: int, seconds: float) -> None:
-    numbers = itertools.count()
-    await _deploy_on(client, numbers, seconds)
-    await etcd.load(OBJECTS, seconds)
-    mine: list[float] = []
-    theirs: list[float] = []
-    for _ in range(rounds):
-        mine.append(await _deploy_on(client, numbers, seconds))
-        theirs.append((await etcd.load(OBJECTS, seconds)).commits_per_s)
-    ratio = statistics.median(a / b for a, b in zip(mine, theirs, strict=True))
-    row(f"{OBJECTS} objects a call", _words(mine), _words(theirs), ratio, ">= 2x")
+    names = (f"stack{number}" for number in itertools.count())
+    calls: dict[str, Callable[[str], Awaitable[object]]] = {
+        "created": lambda name: client.create_configs(_configs(name)),
+        "deployed": lambda name: client.deploy(StackSpec(name=name, configs=_configs(name))),
+    }
+    for how, call in calls.items():
+        _warming_up, *pairs = [
+            (await _rate(call, names, seconds), (await etcd.load(OBJECTS, seconds)).commits_per_s)
+            for _ in range(1 + rounds)
+        ]
+        ratio = statistics.median(mine / theirs for mine, theirs in pairs)
+        row(f"{OBJECTS} {how} a call", *map(_words, zip(*pairs, strict=True)), ratio, ">= 2x")
 
 
-async def _deploy_on(client: Client, numbers: itertools.count[int], seconds: float) -> float:
-    """Deploy new stacks of configs for a while; return the objects written in a second."""
+async def _rate(
+    call: Callable[[str], Awaitable[object]], names: Iterator[str], seconds: float
+) -> float:
+    """Call with ever new names for a while; return the objects written in a second."""
     began = time.perf_counter()
     end = began + seconds
-    deployed = 0
+    answered = 0
 
     async def one() -> None:
-        nonlocal deployed
+        nonlocal answered
         while time.perf_counter() < end:
-            await client.deploy(_stack(f"stack{next(numbers)}"))
-            deployed += 1
+            await call(next(names))
+            answered += 1
 
     async with asyncio.TaskGroup() as tasks:
         for _ in range(CALLERS):
             tasks.create_task(one())
-    return deployed * OBJECTS / (time.perf_counter() - began)
+    return answered * OBJECTS / (time.perf_counter() - began)
 
 
-def _stack(name: str) -> StackSpec:
+def _configs(name: str) -> list[ConfigSpec]:
     contents = name.encode().ljust(VALUE_BYTES, b".")
-    return StackSpec(
-        name=name,
-        configs=[
-            ConfigSpec(name=f"{name}-config{number}", data=contents) for number in range(OBJECTS)
-        ],
-    )
+    return [ConfigSpec(name=f"{name}-config{number}", data=contents) for number in range(OBJECTS)]
 
 
-def _words(rates: list[float]) -> str:
+def _words(rates: Iterable[float]) -> str:
     return f"{statistics.median(rates):,.0f} objects/s"

@@ -98,5 +98,4 @@ def _from_files(place: Path) -> BackupContent:
 
 
 def _cluster_id(content: BackupContent) -> str:
-    rows = StoreSnapshot.FromString(content.state).rows
-    return next(row.cluster.id for row in rows if row.HasField("cluster"))
+    return StoreSnapshot.FromString(content.state).rows.cluster[0].id

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from swarmpy.client.calls import Calls
 from swarmpy.pb.control_pb2 import (
+    BatchCreateConfigsRequest,
+    BatchCreateSecretsRequest,
     CreateConfigRequest,
     CreateNetworkRequest,
     CreateSecretRequest,
@@ -46,6 +48,16 @@ class DependencyCalls(Calls):
         return await self._connection.write(
             lambda c: c.CreateConfig, CreateConfigRequest(spec=spec)
         )
+
+    async def create_configs(self, specs: Iterable[ConfigSpec]) -> list[str]:
+        """Store many in one step, or none of them; return their ids.
+
+        Raises:
+            AlreadyExists: one of the names is taken.
+            InvalidInput: one is wrong, or they are more than 1,000, or than 1.5 MB.
+        """
+        request = BatchCreateConfigsRequest(specs=specs)
+        return (await self._connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
 
     async def update_config(
         self,
@@ -106,6 +118,11 @@ class DependencyCalls(Calls):
         return await self._connection.write(
             lambda c: c.CreateSecret, CreateSecretRequest(spec=spec)
         )
+
+    async def create_secrets(self, specs: Iterable[SecretSpec]) -> list[str]:
+        """Do for secrets what `create_configs` does."""
+        request = BatchCreateSecretsRequest(specs=specs)
+        return (await self._connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
 
     async def update_secret(
         self,

@@ -34,9 +34,12 @@ def revision_of(stored_name: str) -> tuple[str, int]:
 
 def family_of(row: File) -> str:
     """Return the name that all versions of a config or secret share."""
-    if row.number:
-        return row.spec.name.removesuffix(f".{row.number}")
-    return revision_of(row.spec.name)[0] if row.stack_id else row.spec.name
+    name = row.spec.name
+    if "." not in name:
+        return name
+    if number := row.number:
+        return name.removesuffix(f".{number}")
+    return revision_of(name)[0] if row.stack_id else name
 
 
 def number_of(row: File) -> int:

@@ -35,6 +35,8 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, Port
 
 STACK_MAX_BYTES = 4_000_000
 """Within what one call may carry."""
+BATCH_MAX = 1000
+"""Configs or secrets of one call. Raised: it holds up the leader for longer, 20 us for each."""
 
 
 def validate_service(spec: ServiceSpec) -> None:
@@ -82,6 +84,18 @@ def validate_config(spec: ConfigSpec | SecretSpec) -> None:
     """Raise InvalidInput, one line per fault, unless a config or secret can be stored."""
     faults = Faults()
     check_data(spec, faults)
+    faults.raise_any()
+
+
+def validate_configs(specs: Sequence[ConfigSpec | SecretSpec]) -> None:
+    """Likewise, of several that are to be stored together."""
+    faults = Faults()
+    if len(specs) > BATCH_MAX:
+        faults.add("specs", f"are {len(specs)}", f"at most {BATCH_MAX}", "make several calls")
+        faults.raise_any()
+    faults.check_unique("specs", [spec.name for spec in specs])
+    for place, spec in enumerate(specs):
+        check_data(spec, faults.under(f"specs[{place}]"))
     faults.raise_any()
 
 

@@ -211,6 +211,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CreateConfigRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Config.FromString,
                 _registered_method=True)
+        self.BatchCreateConfigs = channel.unary_unary(
+                '/swarmpy.v1.Control/BatchCreateConfigs',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateConfigsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.FromString,
+                _registered_method=True)
         self.UpdateConfig = channel.unary_unary(
                 '/swarmpy.v1.Control/UpdateConfig',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.UpdateConfigRequest.SerializeToString,
@@ -235,6 +240,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/CreateSecret',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CreateSecretRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Secret.FromString,
+                _registered_method=True)
+        self.BatchCreateSecrets = channel.unary_unary(
+                '/swarmpy.v1.Control/BatchCreateSecrets',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateSecretsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.FromString,
                 _registered_method=True)
         self.UpdateSecret = channel.unary_unary(
                 '/swarmpy.v1.Control/UpdateSecret',
@@ -644,6 +654,12 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def BatchCreateConfigs(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def UpdateConfig(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -669,6 +685,12 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateSecret(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BatchCreateSecrets(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1090,6 +1112,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateConfigRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Config.SerializeToString,
             ),
+            'BatchCreateConfigs': grpc.unary_unary_rpc_method_handler(
+                    servicer.BatchCreateConfigs,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateConfigsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.SerializeToString,
+            ),
             'UpdateConfig': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateConfig,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.UpdateConfigRequest.FromString,
@@ -1114,6 +1141,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CreateSecret,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CreateSecretRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Secret.SerializeToString,
+            ),
+            'BatchCreateSecrets': grpc.unary_unary_rpc_method_handler(
+                    servicer.BatchCreateSecrets,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateSecretsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.SerializeToString,
             ),
             'UpdateSecret': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateSecret,
@@ -2262,6 +2294,33 @@ class Control:
             _registered_method=True)
 
     @staticmethod
+    def BatchCreateConfigs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/BatchCreateConfigs',
+            swarmpy_dot_pb_dot_control__pb2.BatchCreateConfigsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def UpdateConfig(request,
             target,
             options=(),
@@ -2386,6 +2445,33 @@ class Control:
             '/swarmpy.v1.Control/CreateSecret',
             swarmpy_dot_pb_dot_control__pb2.CreateSecretRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Secret.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BatchCreateSecrets(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/BatchCreateSecrets',
+            swarmpy_dot_pb_dot_control__pb2.BatchCreateSecretsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.BatchCreateResponse.FromString,
             options,
             channel_credentials,
             insecure,

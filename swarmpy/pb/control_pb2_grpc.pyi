@@ -73,11 +73,13 @@ class ControlStub:
     MeasureTasks: _grpc.UnaryUnaryMultiCallable[_control_pb2.MeasureTasksRequest, _control_pb2.MeasureTasksResponse]
     """Has nodes measure what running tasks use, which takes some seconds."""
     CreateConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateConfigRequest, _objects_pb2.Config]
+    BatchCreateConfigs: _grpc.UnaryUnaryMultiCallable[_control_pb2.BatchCreateConfigsRequest, _control_pb2.BatchCreateResponse]
     UpdateConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateConfigRequest, _objects_pb2.Config]
     GetConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetConfigRequest, _objects_pb2.Config]
     ListConfigs: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListConfigsRequest, _control_pb2.ListConfigsResponse]
     RemoveConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveConfigRequest, _control_pb2.RemoveConfigResponse]
     CreateSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _objects_pb2.Secret]
+    BatchCreateSecrets: _grpc.UnaryUnaryMultiCallable[_control_pb2.BatchCreateSecretsRequest, _control_pb2.BatchCreateResponse]
     UpdateSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateSecretRequest, _objects_pb2.Secret]
     GetSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetSecretRequest, _objects_pb2.Secret]
     ListSecrets: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListSecretsRequest, _control_pb2.ListSecretsResponse]
@@ -169,11 +171,13 @@ class ControlAsyncStub(ControlStub):
     MeasureTasks: _aio.UnaryUnaryMultiCallable[_control_pb2.MeasureTasksRequest, _control_pb2.MeasureTasksResponse]  # type: ignore[assignment]
     """Has nodes measure what running tasks use, which takes some seconds."""
     CreateConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateConfigRequest, _objects_pb2.Config]  # type: ignore[assignment]
+    BatchCreateConfigs: _aio.UnaryUnaryMultiCallable[_control_pb2.BatchCreateConfigsRequest, _control_pb2.BatchCreateResponse]  # type: ignore[assignment]
     UpdateConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateConfigRequest, _objects_pb2.Config]  # type: ignore[assignment]
     GetConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.GetConfigRequest, _objects_pb2.Config]  # type: ignore[assignment]
     ListConfigs: _aio.UnaryUnaryMultiCallable[_control_pb2.ListConfigsRequest, _control_pb2.ListConfigsResponse]  # type: ignore[assignment]
     RemoveConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveConfigRequest, _control_pb2.RemoveConfigResponse]  # type: ignore[assignment]
     CreateSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _objects_pb2.Secret]  # type: ignore[assignment]
+    BatchCreateSecrets: _aio.UnaryUnaryMultiCallable[_control_pb2.BatchCreateSecretsRequest, _control_pb2.BatchCreateResponse]  # type: ignore[assignment]
     UpdateSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateSecretRequest, _objects_pb2.Secret]  # type: ignore[assignment]
     GetSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.GetSecretRequest, _objects_pb2.Secret]  # type: ignore[assignment]
     ListSecrets: _aio.UnaryUnaryMultiCallable[_control_pb2.ListSecretsRequest, _control_pb2.ListSecretsResponse]  # type: ignore[assignment]
@@ -474,6 +478,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_objects_pb2.Config, _abc.Awaitable[_objects_pb2.Config]]: ...
 
     @_abc_1.abstractmethod
+    def BatchCreateConfigs(
+        self,
+        request: _control_pb2.BatchCreateConfigsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.BatchCreateResponse, _abc.Awaitable[_control_pb2.BatchCreateResponse]]: ...
+
+    @_abc_1.abstractmethod
     def UpdateConfig(
         self,
         request: _control_pb2.UpdateConfigRequest,
@@ -507,6 +518,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.CreateSecretRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Secret, _abc.Awaitable[_objects_pb2.Secret]]: ...
+
+    @_abc_1.abstractmethod
+    def BatchCreateSecrets(
+        self,
+        request: _control_pb2.BatchCreateSecretsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.BatchCreateResponse, _abc.Awaitable[_control_pb2.BatchCreateResponse]]: ...
 
     @_abc_1.abstractmethod
     def UpdateSecret(

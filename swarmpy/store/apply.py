@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import groupby, repeat
-from operator import attrgetter, methodcaller
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from swarmpy.pb.transaction_pb2 import RowVersion, Transaction
 from swarmpy.store.table import Table
-from swarmpy.store.tables import BY_FIELD
+from swarmpy.store.tables import rows_in
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
@@ -23,7 +23,7 @@ _as_change = partial(tuple.__new__, RowChange)
 
 
 class Run(NamedTuple):
-    """Rows of one table that follow each other in a transaction: all are put, or all removed."""
+    """Rows of one table in a transaction: all are put, or all removed."""
 
     table: Table[Any]
     rows: dict[str, Any]
@@ -52,13 +52,10 @@ def runs_of(view: View, transaction: Transaction) -> list[Run] | RowVersion:
 
 
 def _grouped(transaction: Transaction) -> Iterator[tuple[str, list[Any], bool]]:
-    for field, changes in groupby(transaction.changes[:], methodcaller("WhichOneof", "change")):
-        rows = map(attrgetter(field), changes)
-        if field in BY_FIELD:
-            yield BY_FIELD[field].name, list(rows), False
-        else:
-            for name, removed in groupby(rows, attrgetter("table")):
-                yield name, list(removed), True
+    for name, rows in rows_in(transaction.changes):
+        yield name, rows, False
+    for name, removed in groupby(transaction.changes.removed[:], attrgetter("table")):
+        yield name, list(removed), True
 
 
 def perform(view: View, index: int, now_ms: int, runs: Iterable[Run]) -> tuple[RowChange, ...]:

@@ -6,13 +6,14 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from swarmpy.errors import NotFound
+from swarmpy.pb import objects_pb2 as pb
 from swarmpy.pb.transaction_pb2 import RowVersion, Transaction
 from swarmpy.store.places import Places
 from swarmpy.store.table import Table
-from swarmpy.store.tables import Row
+from swarmpy.store.tables import BY_NAME, Row
 from swarmpy.store.view import View
 from swarmpy.store.wire import change_bytes
 
@@ -29,6 +30,8 @@ class Draft:
     checks: dict[tuple[str, str], int] = field(default_factory=dict)
     size_bytes: int = 0
     """Of its rows, as they were before any edit, and what was reserved."""
+    unmeasured: list[Row] = field(default_factory=list)
+    """New rows that are not counted yet: to measure one is to write it out, and few ask."""
 
 
 class TableEditor(Generic[M]):
@@ -60,7 +63,7 @@ class TableEditor(Generic[M]):
         there = row_id in self._changed or row_id in self._table
         assert not there, f"{self._table.kind} {row_id} exists"
         self._changed[row_id] = row
-        self._draft.size_bytes += row.ByteSize()
+        self._draft.unmeasured.append(row)
         return row
 
     def edit(self, row_id: str) -> AbstractContextManager[M]:
@@ -118,35 +121,38 @@ class TableEditor(Generic[M]):
 class Editor:
     """One transaction: read `view`, write through the tables."""
 
+    clusters: TableEditor[pb.Cluster]
+    nodes: TableEditor[pb.Node]
+    services: TableEditor[pb.Service]
+    revisions: TableEditor[pb.Revision]
+    cron_jobs: TableEditor[pb.CronJob]
+    tasks: TableEditor[pb.Task]
+    networks: TableEditor[pb.Network]
+    load_balancers: TableEditor[pb.LoadBalancer]
+    routes: TableEditor[pb.Route]
+    network_policies: TableEditor[pb.NetworkPolicy]
+    accounts: TableEditor[pb.Account]
+    roles: TableEditor[pb.Role]
+    role_bindings: TableEditor[pb.RoleBinding]
+    certificates: TableEditor[pb.Certificate]
+    configs: TableEditor[pb.Config]
+    secrets: TableEditor[pb.Secret]
+    volumes: TableEditor[pb.Volume]
+    stacks: TableEditor[pb.Stack]
+    stack_revisions: TableEditor[pb.StackRevision]
+    registry_credentials: TableEditor[pb.RegistryCredential]
+    join_tokens: TableEditor[pb.JoinToken]
+    events: TableEditor[pb.Event]
+
     def __init__(self, view: View) -> None:
         self.view = view
         self._draft = Draft()
-        self.clusters = TableEditor(view.clusters, self._draft)
-        self.nodes = TableEditor(view.nodes, self._draft)
-        self.services = TableEditor(view.services, self._draft)
-        self.revisions = TableEditor(view.revisions, self._draft)
-        self.cron_jobs = TableEditor(view.cron_jobs, self._draft)
-        self.tasks = TableEditor(view.tasks, self._draft)
-        self.networks = TableEditor(view.networks, self._draft)
-        self.load_balancers = TableEditor(view.load_balancers, self._draft)
-        self.routes = TableEditor(view.routes, self._draft)
-        self.network_policies = TableEditor(view.network_policies, self._draft)
-        self.accounts = TableEditor(view.accounts, self._draft)
-        self.roles = TableEditor(view.roles, self._draft)
-        self.role_bindings = TableEditor(view.role_bindings, self._draft)
-        self.certificates = TableEditor(view.certificates, self._draft)
-        self.configs = TableEditor(view.configs, self._draft)
-        self.secrets = TableEditor(view.secrets, self._draft)
-        self.volumes = TableEditor(view.volumes, self._draft)
-        self.stacks = TableEditor(view.stacks, self._draft)
-        self.stack_revisions = TableEditor(view.stack_revisions, self._draft)
-        self.registry_credentials = TableEditor(view.registry_credentials, self._draft)
-        self.join_tokens = TableEditor(view.join_tokens, self._draft)
-        self.events = TableEditor(view.events, self._draft)
 
     @property
     def is_full(self) -> bool:
         """Whoever can leave the rest for another transaction must do so now."""
+        while self._draft.unmeasured:
+            self.reserve(self._draft.unmeasured.pop().ByteSize())
         return self._draft.size_bytes >= FULL_BYTES
 
     def reserve(self, size_bytes: int) -> None:
@@ -155,9 +161,13 @@ class Editor:
 
     def table(self, name: str) -> TableEditor[Any]:
         """Return the editor of the table called `name` in swarmpy/store/tables.py."""
-        editor = getattr(self, name)
-        assert isinstance(editor, TableEditor), name
-        return editor
+        made: dict[str, TableEditor[Any]] = vars(self)
+        if name not in made:
+            made[name] = TableEditor(self.view.table(name), self._draft)
+        return made[name]
+
+    if not TYPE_CHECKING:  # which would let every name pass
+        __getattr__ = table
 
     def entry(self, transaction_id: str, now_ms: int) -> bytes:
         """Return what was collected so far, as a `Transaction`; b"" when it changes nothing."""
@@ -177,5 +187,4 @@ class Editor:
         return [editor.places() for editor in self._changed()]
 
     def _changed(self) -> list[TableEditor[Any]]:
-        parts = vars(self).values()
-        return [part for part in parts if isinstance(part, TableEditor) and part.has_changes]
+        return [one for one in map(vars(self).get, BY_NAME) if one is not None and one.has_changes]

@@ -38,7 +38,7 @@ class NotedTable(Table[M]):
 
     def __contains__(self, row_id: object) -> bool:
         self.reads[ID].add(str(row_id))
-        return super().__contains__(row_id)
+        return row_id in self._rows
 
     def find(self, row_id: str) -> M | None:
         self.reads[ID].add(row_id)

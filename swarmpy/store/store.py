@@ -19,7 +19,7 @@ from swarmpy.store.apply import perform, runs_of
 from swarmpy.store.editor import Editor
 from swarmpy.store.guard import WriteGuard
 from swarmpy.store.snapshot import snapshot_of
-from swarmpy.store.tables import SCHEMAS, row_of
+from swarmpy.store.tables import SCHEMAS, rows_in
 from swarmpy.store.view import View
 from swarmpy.store.watch import LIMIT, Commit, Watch
 
@@ -146,11 +146,8 @@ class Store:
             table = self.view.table(schema.name)
             for row in list(table):
                 table.drop(row.id)
-        for change in parsed.rows:
-            put = row_of(change)
-            assert put is not None
-            schema, stored = put
-            self.view.table(schema.name).put(stored.id, stored)
+        for name, rows in rows_in(parsed.rows):
+            self.view.table(name).put_all({row.id: row for row in rows})
         self.index = parsed.index
         self._recent = OrderedDict.fromkeys(parsed.recent_transaction_ids)
         if self._guard:

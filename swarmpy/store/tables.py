@@ -34,7 +34,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.pb.transaction_pb2 import Change
+from swarmpy.pb.transaction_pb2 import Changes
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW
 
 Row: TypeAlias = (
@@ -68,7 +68,7 @@ ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """One table: its name, its field in `Change`, and its indexes."""
+    """One table: its name, its field in `Changes`, and its indexes."""
 
     name: str
     field: str
@@ -192,9 +192,7 @@ BY_NAME: Mapping[str, Schema] = {schema.name: schema for schema in SCHEMAS}
 BY_FIELD: Mapping[str, Schema] = {schema.field: schema for schema in SCHEMAS}
 
 
-def row_of(change: Change) -> tuple[Schema, Row] | None:
-    """Return the row that a change puts and its table; None when it removes one."""
-    name = change.WhichOneof("change")
-    if name is None or name == "removed":
-        return None
-    return BY_FIELD[name], getattr(change, name)
+def rows_in(changes: Changes) -> list[tuple[str, list[Any]]]:
+    """Return the rows that are put, with the names of their tables, in the order of `SCHEMAS`."""
+    found = {field.name: rows for field, rows in changes.ListFields()}
+    return [(schema.name, found[schema.field][:]) for schema in SCHEMAS if schema.field in found]

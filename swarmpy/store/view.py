@@ -77,8 +77,12 @@ class NotedView(View):
     """The same picture; it knows where it was read."""
 
     def __init__(self, view: View) -> None:
-        self._noted = {name: NotedTable(view.table(name)) for name in BY_NAME}
-        vars(self).update(self._noted)
+        self._view = view
+
+    def __getattr__(self, name: str) -> NotedTable[Any]:
+        """Tables are made as they are asked for: most writes read few."""
+        noted = vars(self)[name] = NotedTable(self._view.table(name))
+        return noted
 
     def was_read_at(self, places: Iterable[Places]) -> bool:
-        return any(one.meet(self._noted[one.schema.name].reads) for one in places)
+        return any(one.meet(getattr(self, one.schema.name).reads) for one in places)

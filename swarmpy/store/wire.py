@@ -1,7 +1,7 @@
 """Changes as they stand in a transaction or a snapshot, made of the bytes of their rows.
 
 To put a row into another message copies it, which takes three times as long as to write it out.
-Source: protobuf.dev/programming-guides/encoding, "Submessages" and "Repeated Elements".
+Source: protobuf.dev/programming-guides/encoding, "Submessages" and "Last One Wins".
 """
 
 from __future__ import annotations
@@ -10,18 +10,18 @@ from functools import lru_cache
 
 from google.protobuf.message import Message
 
-from swarmpy.pb.transaction_pb2 import Change
+from swarmpy.pb.transaction_pb2 import Changes
 
 
 def change_bytes(number: int, field: str, row: Message) -> bytes:
-    """Return what adds `Change(field=row)` to the field of a number, of the message before it."""
+    """Return what adds a row to the `Changes` that are field `number` of the message before."""
     data = row.SerializeToString(deterministic=True)
     return _heads(number, field, len(data)) + data
 
 
 @lru_cache(maxsize=1024)
 def _heads(number: int, field: str, size_bytes: int) -> bytes:
-    inner = _head(Change.DESCRIPTOR.fields_by_name[field].number, size_bytes)
+    inner = _head(Changes.DESCRIPTOR.fields_by_name[field].number, size_bytes)
     return _head(number, len(inner) + size_bytes) + inner
 
 

@@ -11,7 +11,7 @@ from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import Cluster
-from swarmpy.pb.transaction_pb2 import Change, StoreSnapshot
+from swarmpy.pb.transaction_pb2 import Changes, StoreSnapshot
 from tests.client.fake_swarm import FakeSwarm
 
 
@@ -46,7 +46,7 @@ class FakeCluster(FakeSwarm):
 
     async def GetBackup(self, request: Any, context: Any) -> AsyncIterator[api.BackupChunk]:
         self.called("GetBackup")
-        rows = StoreSnapshot(index=7, rows=[Change(cluster=self.cluster)])
+        rows = StoreSnapshot(index=7, rows=Changes(cluster=[self.cluster]))
         whole = BackupContent(index=7, term=2, state=rows.SerializeToString()).SerializeToString()
         yield api.BackupChunk(data=whole[:5])
         yield api.BackupChunk(data=whole[5:])

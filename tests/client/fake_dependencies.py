@@ -15,6 +15,10 @@ class FakeDependencies(FakeSwarm):
         self.called("CreateConfig")
         return self.put("configs", Config(spec=request.spec))  # type: ignore[no-any-return]
 
+    async def BatchCreateConfigs(self, request: Any, context: Any) -> api.BatchCreateResponse:
+        self.called("BatchCreateConfigs")
+        return api.BatchCreateResponse(ids=[f"id-{spec.name}" for spec in request.specs])
+
     async def UpdateConfig(self, request: Any, context: Any) -> Config:
         self.called("UpdateConfig")
         row: Config = self.find("configs", request.spec.name)
@@ -39,6 +43,10 @@ class FakeDependencies(FakeSwarm):
         secret = Secret(spec=request.spec)
         secret.spec.ClearField("data")
         return self.put("secrets", secret)  # type: ignore[no-any-return]
+
+    async def BatchCreateSecrets(self, request: Any, context: Any) -> api.BatchCreateResponse:
+        self.called("BatchCreateSecrets")
+        return api.BatchCreateResponse(ids=[f"id-{spec.name}" for spec in request.specs])
 
     async def UpdateSecret(self, request: Any, context: Any) -> Secret:
         self.called("UpdateSecret")

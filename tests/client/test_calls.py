@@ -9,7 +9,14 @@ from swarmpy.errors import AlreadyExists, Conflict, NotFound
 from swarmpy.pb.access_pb2 import AccountSpec
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
 from swarmpy.pb.objects_pb2 import Account
-from swarmpy.pb.specs_pb2 import LoadBalancerSpec, NetworkSpec, StackSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import (
+    ConfigSpec,
+    LoadBalancerSpec,
+    NetworkSpec,
+    SecretSpec,
+    StackSpec,
+    VolumeSpec,
+)
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_ROLE_MANAGER
 from tests.client.fake_control import FakeControl
 from tests.client.specs import nightly, web
@@ -51,6 +58,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     await client.remove_cron_job("nightly")
     await client.create_config("motd", b"hello", labels={"a": "b"})
     await client.create_secret("key", b"hush")
+    assert await client.create_configs(ConfigSpec(name=one) for one in "ab") == ["id-a", "id-b"]
+    assert await client.create_secrets([SecretSpec(name="c")]) == ["id-c"]
     assert (await client.update_config("motd", b"hello")).spec.name == "motd"
     assert (await client.config("motd")).spec.data == b"hello"
     await client.update_secret("key", entries={"a": b"hush"})

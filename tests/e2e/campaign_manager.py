@@ -17,7 +17,7 @@ from swarmpy.errors import Unavailable
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec
-from swarmpy.pb.transaction_pb2 import Change, Transaction
+from swarmpy.pb.transaction_pb2 import Changes, Transaction
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.store.store import Store
 from tests.e2e.child import Answer, answer_parent
@@ -57,7 +57,7 @@ class CampaignManager:
     async def _write(self, key: str, row: str) -> Answer:
         """Add a row for a key. The key is the transaction: twice proposed, it applies once."""
         added = Config(id=row, spec=ConfigSpec(name=key))
-        transaction = Transaction(id=key, changes=[Change(config=added)])
+        transaction = Transaction(id=key, changes=Changes(config=[added]))
         try:
             await self._node.propose(transaction.SerializeToString(deterministic=True))
         except Unavailable:

@@ -205,7 +205,7 @@ async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
     store: Store, consensus: LoneConsensus
 ) -> None:
     stale = Transaction(id="retried")
-    stale.changes.add().task.CopyFrom(task("t1"))
+    stale.changes.task.append(task("t1"))
     stale.checks.add(table="nodes", id="n1", version=3)
     await consensus.propose(stale.SerializeToString())
     async with store.update() as tx:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.pb.transaction_pb2 import Change, Transaction
+from swarmpy.pb.transaction_pb2 import Changes, Transaction
 from swarmpy.store.tables import SCHEMAS
 from swarmpy.store.wire import change_bytes
 
@@ -13,5 +13,5 @@ from swarmpy.store.wire import change_bytes
 def test_a_change_of_any_size_has_the_same_bytes(schema: Any) -> None:
     for size in (0, *range(118, 130), *range(16_372, 16_386), 3_000_000):
         row = schema.row(id="x" * size)
-        made = Transaction(changes=[Change(**{schema.field: row})]).SerializeToString()
+        made = Transaction(changes=Changes(**{schema.field: [row]})).SerializeToString()
         assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == made

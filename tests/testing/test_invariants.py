@@ -103,7 +103,7 @@ class Court:
 def entry(transaction_id: str, *tasks: Task) -> bytes:
     transaction = Transaction(id=transaction_id)
     for row in tasks:
-        transaction.changes.add().task.CopyFrom(row)
+        transaction.changes.task.append(row)
     return transaction.SerializeToString(deterministic=True)
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.validate import validate_config
+from swarmpy.core.validate import validate_config, validate_configs
 from swarmpy.manager.api.versioned_files import VersionedFiles
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
+    BatchCreateConfigsRequest,
+    BatchCreateResponse,
     CreateConfigRequest,
     GetConfigRequest,
     ListConfigsRequest,
@@ -29,6 +31,11 @@ class Configs:
     async def create_config(self, request: CreateConfigRequest) -> Config:
         validate_config(request.spec)
         return await self._files.create(request.spec)
+
+    async def batch_create_configs(self, request: BatchCreateConfigsRequest) -> BatchCreateResponse:
+        specs = request.specs[:]
+        validate_configs(specs)
+        return BatchCreateResponse(ids=await self._files.create_all(specs))
 
     async def update_config(self, request: UpdateConfigRequest) -> Config:
         validate_config(request.spec)

@@ -48,9 +48,10 @@ def newest(table: Table[R], reference: str) -> R:
     return found
 
 
-def refuse_taken_name(table: Table[R], name: str) -> None:
-    """Raise AlreadyExists when a config or secret has this name, or once had."""
-    if table.by("name", name) or table.by("family", name):
+def refuse_taken_names(table: Table[R], names: Sequence[str]) -> None:
+    """Raise AlreadyExists when a config or secret has one of them, or once had."""
+    of_versions: list[str] = [name for name in names if "." in name and table.by("name", name)]
+    for name in (*table.among("family", names), *of_versions):
         raise AlreadyExists(
             f"a {table.kind} named {name!r} exists already",
             remedy=f"give it another content: swarmpy {table.kind} update {name}",

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from swarmpy.core.file_versions import sizes
-from swarmpy.core.validate import validate_config
+from swarmpy.core.validate import validate_config, validate_configs
 from swarmpy.manager.api.versioned_files import VersionedFiles
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
+    BatchCreateResponse,
+    BatchCreateSecretsRequest,
     CreateSecretRequest,
     GetSecretRequest,
     ListSecretsRequest,
@@ -30,6 +32,11 @@ class Secrets:
     async def create_secret(self, request: CreateSecretRequest) -> Secret:
         validate_config(request.spec)
         return without_data(await self._files.create(request.spec))
+
+    async def batch_create_secrets(self, request: BatchCreateSecretsRequest) -> BatchCreateResponse:
+        specs = request.specs[:]
+        validate_configs(specs)
+        return BatchCreateResponse(ids=await self._files.create_all(specs))
 
     async def update_secret(self, request: UpdateSecretRequest) -> Secret:
         validate_config(request.spec)

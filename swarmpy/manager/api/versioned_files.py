@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Generic, TypeAlias, TypeVar
+from collections.abc import Callable, Sequence
+from typing import Any, Generic, TypeAlias, TypeVar
 
 from swarmpy.core.file_versions import new_version
 from swarmpy.manager.api.file_versions import (
     move_followers,
     newest,
     next_version,
-    refuse_taken_name,
+    refuse_taken_names,
     versions,
 )
 from swarmpy.manager.api.users import refuse_if_file_used
@@ -42,14 +42,23 @@ class VersionedFiles(Generic[R]):
 
     async def create(self, spec: Spec) -> R:
         """Store the first version. Raises AlreadyExists."""
-        row = self._row_type(id=self._seat.ids.new_id(), spec=spec)  # type: ignore[arg-type]
+        [row_id] = await self.create_all([spec])
+        return self._table(self._seat.store.view).get(row_id)
+
+    async def create_all(self, specs: Sequence[Any]) -> list[str]:
+        """Store the first version of each, or of none; return their ids. Raises AlreadyExists."""
+        ids = [self._seat.ids.new_id() for _ in specs]
 
         def decide(tx: Editor) -> None:
-            refuse_taken_name(self._table(tx.view), spec.name)
-            self._editor(tx).create(row)
+            refuse_taken_names(self._table(tx.view), [spec.name for spec in specs])
+            editor = self._editor(tx)
+            for row_id, spec in zip(ids, specs, strict=True):
+                row = self._row_type(id=row_id)
+                row.spec.CopyFrom(spec)
+                editor.create(row)
 
         await self._seat.write(decide)
-        return self._table(self._seat.store.view).get(row.id)
+        return ids
 
     async def update(self, spec: Spec) -> R:
         """Store another version; what follows the newest means it from now on.

@@ -13,6 +13,8 @@ from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.outdated_files import OutdatedFiles
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
+    BatchCreateConfigsRequest,
+    BatchCreateSecretsRequest,
     CreateConfigRequest,
     CreateCronJobRequest,
     CreateSecretRequest,
@@ -235,3 +237,38 @@ async def test_a_secrets_answers_say_how_long_it_is_and_never_what() -> None:
     answers.append(await secrets.get_secret(GetSecretRequest(secret="key")))
     assert dict(answers[-1].sizes) == {"user": 8, "password": 8}
     assert all(b"canary" not in answer.SerializeToString() for answer in answers)
+
+
+async def create_all(seat: Seat, *names: str) -> list[str]:
+    request = BatchCreateConfigsRequest(specs=[ConfigSpec(name=name) for name in names])
+    return (await Configs(seat).batch_create_configs(request)).ids[:]
+
+
+async def test_many_are_made_in_one_commit() -> None:
+    seat = await leading_seat()
+    specs = [SecretSpec(name=name, data=b"hush") for name in "cab"]
+    made = await Secrets(seat).batch_create_secrets(BatchCreateSecretsRequest(specs=specs))
+    rows = [seat.store.view.secrets.get(row_id) for row_id in made.ids]
+    assert [row.spec for row in rows] == specs
+    assert {row.version for row in rows} == {seat.store.index}
+
+
+@pytest.mark.parametrize(
+    ("others", "error", "words"),
+    [
+        (["motd"], AlreadyExists, "named 'motd' exists"),
+        (["motd.2"], AlreadyExists, "named 'motd.2' exists"),
+        (["new"], InvalidInput, "'new' is there twice"),
+        (["no name"], InvalidInput, r"specs\[1\].name"),
+        ([f"n{number}" for number in range(1000)], InvalidInput, "are 1001, expected at most 1000"),
+    ],
+)
+async def test_of_many_none_is_made_if_one_cannot_be(
+    others: list[str], error: type[Exception], words: str
+) -> None:
+    seat = await leading_seat()
+    await create(seat)
+    await update(seat)
+    with pytest.raises(error, match=words):
+        await create_all(seat, "new", *others)
+    assert stored(seat) == ["motd", "motd.2"]
