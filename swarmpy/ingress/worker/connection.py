@@ -10,7 +10,7 @@ from typing import Final
 from swarmpy.ingress.worker.loop import ENDED, IN, OUT, Handler, Loop
 from swarmpy.ingress.worker.tls import TlsSession
 
-READ_BYTES: Final = 65536
+READ_BYTES: Final = 120 << 10
 """As cheap as less; from 128 KiB on every read would map fresh memory."""
 GATHERED_MAX_BYTES: Final = 16384
 """More goes at once, while the processor's caches have it."""
