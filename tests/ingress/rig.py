@@ -56,11 +56,16 @@ def table(
     return IngressTable(version=version, routes=[route], pools=pools)
 
 
+class Planted(Exception):
+    """The one bug that a router in a test may outlive."""
+
+
 class Rig:
     """A router and ways to speak to it."""
 
     def __init__(self, first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> None:
-        self.loop = Loop()
+        self.planted_met = 0
+        self.loop = Loop(self._on_bug)
         self.router = Router(self.loop, Site(seed=1), AccessLog(), b"test")
         self.router.site.follow(change(IngressTable(), first))
         self.certificates = Certificates()
@@ -68,6 +73,11 @@ class Rig:
         self.port = self._listen(None)
         self.tls_port = self._listen(self.certificates)
         self.proxied_port = self._listen(None, "127.0.0.1")
+
+    def _on_bug(self, error: Exception) -> None:
+        if not isinstance(error, Planted):
+            raise error
+        self.planted_met += 1
 
     def _listen(self, certificates: Certificates | None, *proxies: str) -> int:
         sock = socket.create_server(("127.0.0.1", 0))

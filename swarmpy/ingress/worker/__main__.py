@@ -6,6 +6,8 @@ import gc
 import os
 import socket
 import sys
+from functools import cache
+from traceback import format_tb
 
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.control import Control
@@ -14,9 +16,21 @@ from swarmpy.ingress.worker.router import Router
 from swarmpy.ingress.worker.site import Site
 
 
+def _tell_bug(error: Exception) -> None:
+    """Without its message, which may quote a request."""
+    where = "".join(format_tb(error.__traceback__))
+    _tell_once(f"ingress_connection_crashed: {type(error).__name__}\n{where}")
+
+
+@cache
+def _tell_once(text: str) -> None:
+    """Whoever has found a bug can meet it again and again."""
+    sys.stderr.write(text)
+
+
 def main() -> None:
     """Serve until the daemon closes the socket, or says so and all is done."""
-    loop = Loop()
+    loop = Loop(_tell_bug)
     site = Site(seed=int.from_bytes(os.urandom(4)))
     router = Router(loop, site, AccessLog(), prefix=os.urandom(5).hex().encode())
     end = socket.socket(fileno=int(sys.argv[1]))

@@ -80,6 +80,12 @@ class Connection(Handler):
         else:
             self.on_end()
 
+    def on_bug(self, error: Exception) -> None:
+        """End as if it had broken: whoever waits for it knows what to do then."""
+        if not self.is_closed:
+            self.on_end()
+            self.close()
+
     def read(self, *, more: bool) -> None:
         """Take more from the other side, or leave it to wait."""
         if more != bool(self._events & IN):

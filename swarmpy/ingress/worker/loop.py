@@ -43,6 +43,10 @@ class Handler:
         """Act on what took too long; called again and again until `deadline` is another."""
         raise NotImplementedError
 
+    def on_bug(self, error: Exception) -> None:
+        """Give up after raising `error`, so that all others can go on; raise if they cannot."""
+        raise error
+
     def close(self) -> None:
         raise NotImplementedError
 
@@ -50,9 +54,13 @@ class Handler:
 class Loop:
     """All descriptors of one worker."""
 
-    __slots__ = ("_epoll", "_handlers", "_last_look", "is_stopped", "now", "senders", "turn_ended")
+    __slots__ = (
+        "_epoll", "_handlers", "_last_look", "_tell_bug", "is_stopped", "now", "senders",
+        "turn_ended",
+    )  # fmt: skip
 
-    def __init__(self) -> None:
+    def __init__(self, tell_bug: Callable[[Exception], None]) -> None:
+        self._tell_bug = tell_bug
         self._epoll = select.epoll()
         self._handlers: dict[int, Handler] = {}
         self._last_look: float = 0.0
@@ -102,13 +110,19 @@ class Loop:
         for fd, what in events:
             handler = handlers.get(fd)
             if handler is not None:
-                handler.on_event(what)
+                try:
+                    handler.on_event(what)
+                except Exception as error:  # noqa: BLE001 - one client must not cost all of them
+                    self._contain(handler, error)
         if self.now - self._last_look >= LOOK_EVERY_S:
             self._look_at_deadlines()
         if self.turn_ended:
             waiting, self.turn_ended = self.turn_ended, []
             for handler in waiting:
-                handler.on_turn()
+                try:
+                    handler.on_turn()
+                except Exception as error:  # noqa: BLE001 - likewise
+                    self._contain(handler, error)
         for handler in self.senders:
             handler.send()
         self.senders.clear()
@@ -118,6 +132,10 @@ class Loop:
         for handler in self.handlers():
             handler.close()
         self._epoll.close()
+
+    def _contain(self, handler: Handler, error: Exception) -> None:
+        self._tell_bug(error)
+        handler.on_bug(error)
 
     def _look_at_deadlines(self) -> None:
         now = self._last_look = self.now

@@ -1,0 +1,61 @@
+"""A bug of the router's own costs the connection that meets it, and no other."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from typing import Any
+
+import pytest
+
+from swarmpy.core.http.inbound import Inbound
+from swarmpy.ingress.worker.backend import Upstream
+from tests.ingress.backend import Seen, backend, echo
+from tests.ingress.rig import LAST, PATIENCE_S, Planted, read_all, rig, table
+
+pytestmark = pytest.mark.interpreted
+
+OK = b"HTTP/1.1 200"
+
+
+def plant(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int = 0) -> None:
+    """Let a method raise once, when it has been called so often."""
+    sound, calls = getattr(owner, name), []
+
+    def buggy(*arguments: Any, **named: Any) -> Any:
+        calls.append(name)
+        if len(calls) == after + 1:
+            raise Planted
+        return sound(*arguments, **named)
+
+    monkeypatch.setattr(owner, name, buggy)
+
+
+@pytest.mark.parametrize("pipelined", [0, 1])
+def test_others_get_their_answers(monkeypatch: pytest.MonkeyPatch, pipelined: int) -> None:
+    asked, may_answer = threading.Event(), threading.Event()
+
+    def slow(seen: Seen, sock: socket.socket) -> bool:
+        asked.set()
+        return may_answer.wait(PATIENCE_S) and echo(seen, sock)
+
+    with (
+        backend({"/slow": slow}) as task,
+        rig(table(task.port)) as router,
+        router.connect() as other,
+    ):
+        other.sendall(LAST.replace(b"/ ", b"/slow "))
+        assert asked.wait(PATIENCE_S)
+        plant(monkeypatch, Inbound, "request", after=pipelined)
+        came = router.say(LAST.replace(b"close", b"keep-alive") * pipelined + LAST)
+        assert came.count(OK) == pipelined
+        may_answer.set()
+        assert read_all(other).startswith(OK)
+        assert router.planted_met == 1
+
+
+def test_a_request_whose_answer_meets_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    with backend() as one, backend() as other, rig(table(one.port, other.port)) as router:
+        plant(monkeypatch, Upstream, "head")
+        assert router.say(LAST).startswith(OK)
+        assert router.planted_met == 1
