@@ -36,7 +36,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, Port
 STACK_MAX_BYTES = 4_000_000
 """Within what one call may carry."""
 BATCH_MAX = 1000
-"""Configs or secrets of one call. Raised: it holds up the leader for longer, 20 us for each."""
+"""Configs or secrets of one call. Raised: it holds up the leader for longer."""
 
 
 def validate_service(spec: ServiceSpec) -> None:

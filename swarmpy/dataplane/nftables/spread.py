@@ -1,7 +1,7 @@
 """The three things that lead to one of several tasks, in nft's own language. Pure.
 
 Each has a map of verdicts, which says how a slot is chosen, and maps of the slots. Only what
-differs is written: a new verdict has the kernel check all the others, a microsecond for each.
+differs is written: a new verdict has the kernel check all the others.
 """
 
 from __future__ import annotations
