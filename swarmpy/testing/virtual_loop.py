@@ -49,7 +49,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         name: str | None = None,
     ) -> asyncio.Future[T]:
         self._serial += 1
-        task = _SerialTask(coro, self, context, self._serial)
+        task: asyncio.Task[T] = _SerialTask(coro, self, context, self._serial)
         task.set_name(name or f"task-{self._serial}")
         return task
 
@@ -105,7 +105,7 @@ class _SerialTask(asyncio.Task[T]):
 
     def __init__(
         self,
-        coro: Coroutine[Any, Any, T] | Generator[Any, None, T],
+        coro: Any,
         loop: asyncio.AbstractEventLoop,
         context: contextvars.Context | None,
         serial: int,

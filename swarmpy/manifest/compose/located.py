@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from swarmpy.core.validate import faults_of_stack
 from swarmpy.manifest.compose.context import Context
@@ -39,14 +40,23 @@ _LINE = re.compile(r"(\w+)\[(.+?)\]((?:\.[\w.\[\]]+)?): (.*)")
 
 def check_spec(spec: StackSpec, file: Reader, context: Context) -> None:
     """Record what the swarm would refuse of a stack, where the file says it."""
+    askers = {("cron_jobs", one.name): one.name for one in spec.cron_jobs}
+    askers |= {("routes", one.name): one.backends[0].service for one in spec.routes if one.backends}
     for line in faults_of_stack(spec).lines:
-        _record(line, file, context)
+        _record(line, file, context, askers)
 
 
-def _record(line: str, file: Reader, context: Context) -> None:
+def _record(
+    line: str, file: Reader, context: Context, askers: Mapping[tuple[str, str], str]
+) -> None:
+    """`askers` name the service for what has no section of its own."""
     match = _LINE.fullmatch(line)
     kind, name, fields, what = match.groups() if match else ("", "", "", line)
     what = what.replace("; ", ", ")
+    if kind == "routes":
+        fields, what = "", f"route {name}: {fields.lstrip('.')} {what}"
+    if (kind, name) in askers:
+        kind, name = "services", askers[kind, name]
     section = file.section(kind) if file.has(kind) else None
     name = name.removeprefix(f"{context.stack}_")
     if section is None or name not in section.names():
@@ -62,6 +72,6 @@ def _record(line: str, file: Reader, context: Context) -> None:
             break
     else:
         key = ""
-    if key in {"", "deploy"}:  # which say too little by themselves
+    if fields and key in {"", "deploy"}:  # which say too little by themselves
         what = f"{fields.lstrip('.')} {what}"
     context.problems.add(place, path, what)
