@@ -78,8 +78,8 @@ def test_who_asks_and_asks_and_never_reads_is_not_read_either(host: bytes, route
         sock.settimeout(3)
         with pytest.raises(TimeoutError):
             sock.sendall(many)
-    kept = [len(one._inbound.rest) for one in router.loop.handlers() if hasattr(one, "_inbound")]
-    assert max(kept, default=0) < 256 << 10
+        [kept] = [one._inbound.rest for one in router.loop.handlers() if hasattr(one, "_inbound")]
+        assert len(kept) < 256 << 10
 
 
 def test_a_flood_of_resets_is_told_to_go_away(router: Rig) -> None:
