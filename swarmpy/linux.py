@@ -1,6 +1,6 @@
 """What Linux can, and Python does not offer, or not in every build.
 
-Those of conda and uv are made against an old C library, and lack `os.memfd_create` and
+Portable ones, such as conda's, are made against an old C library, and lack `os.memfd_create` and
 `os.pidfd_open` wherever they run. Everything here raises OSError.
 """
 

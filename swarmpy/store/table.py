@@ -101,7 +101,7 @@ class Table(Generic[M]):
         return self._rows[fits[0]]
 
     def put(self, row_id: str, row: M) -> None:
-        """Do for one row what `put_all` does."""
+        """Do for one row what `put_all` does. For tests."""
         self.put_all({row_id: row})
 
     def put_all(self, rows: Mapping[str, M]) -> None:

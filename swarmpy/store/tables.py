@@ -6,6 +6,8 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from google.protobuf.unknown_fields import UnknownFieldSet
+
 from swarmpy.core.file_versions import family_of
 from swarmpy.core.http.trouble import asked_of
 from swarmpy.core.labels import first_label, label_texts
@@ -194,5 +196,6 @@ BY_FIELD: Mapping[str, Schema] = {schema.field: schema for schema in SCHEMAS}
 
 def rows_in(changes: Changes) -> list[tuple[str, list[Any]]]:
     """Return the rows that are put, with the names of their tables, in the order of `SCHEMAS`."""
+    assert not len(UnknownFieldSet(changes)), "a newer version wrote to a table that this one lacks"
     found = {field.name: rows for field, rows in changes.ListFields()}
     return [(schema.name, found[schema.field][:]) for schema in SCHEMAS if schema.field in found]

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from swarmpy.pb.transaction_pb2 import Changes, Transaction
-from swarmpy.store.tables import SCHEMAS
+from swarmpy.store.tables import SCHEMAS, rows_in
 from swarmpy.store.wire import change_bytes
 
 
@@ -15,3 +15,8 @@ def test_a_change_of_any_size_has_the_same_bytes(schema: Any) -> None:
         row = schema.row(id="x" * size)
         made = Transaction(changes=Changes(**{schema.field: [row]})).SerializeToString()
         assert change_bytes(Transaction.CHANGES_FIELD_NUMBER, schema.field, row) == made
+
+
+def test_rows_of_a_table_that_is_not_known_are_not_passed_over() -> None:
+    with pytest.raises(AssertionError, match="a newer version"):
+        rows_in(Changes.FromString(b"\x9a\x06\x00"))  # an empty row in field 99
