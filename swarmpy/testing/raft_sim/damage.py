@@ -19,10 +19,9 @@ from swarmpy.testing.raft_sim.member import DIRECTORY
 def damage(disk: FaultyDisk, sealing: Sealing, rng: random.Random) -> Path | None:
     """Flip one bit in the log or in the snapshot; return where, None when nothing is proven."""
     places = [(path, _durable_bytes(disk.read(path), path, sealing)) for path in _log(disk)]
+    snapshots = [DIRECTORY / "snapshots" / name for name in disk.list_dir(DIRECTORY / "snapshots")]
+    places += [(path, len(disk.read(path))) for path in snapshots]
     places = [(path, size) for path, size in places if size]
-    snapshots = DIRECTORY / "snapshots"
-    for name in disk.list_dir(snapshots):
-        places.append((snapshots / name, len(disk.read(snapshots / name))))
     if not places:
         return None
     path, size = rng.choice(places)
