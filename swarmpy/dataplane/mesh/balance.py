@@ -8,7 +8,6 @@ Load Balancing", 2001.
 from __future__ import annotations
 
 import random
-import socket
 from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -16,6 +15,7 @@ from typing import Final
 from swarmpy.core.affinity import drawn
 from swarmpy.core.routing import Endpoint
 from swarmpy.dataplane.mesh.place import EVERY_PORT
+from swarmpy.dataplane.mesh.ports import family_of
 
 AVOIDED_S: Final = 5.0
 """How long an endpoint that refused gets nothing while others are there. Longer wastes a task
@@ -29,7 +29,7 @@ class Target:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
-        self.family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
+        self.family = family_of(endpoint.host)
         self.open = 0
         """Connections that it has now."""
         self.avoided_until_s = 0.0

@@ -46,11 +46,12 @@ class Spread(Generic[K, V]):
             name, head = self.slots(one)
             gone[name] += [f"{head} . {slot}" for slot in _unlike(had, has)]
             added[name] += [f"{head} . {n} : {self.value(has[n])}" for n in _unlike(has, had)]
-            if had and _way(had) != _way(has):
+            was, way = _way(had), _way(has)
+            if had and was != way:
                 gone[self.name].append(self.key(one))
-            if has and _way(had) != _way(has):
-                added[self.name].append(f"{self.key(one)} : goto {self.name}/{_way(has)}")
-                ways.add(_way(has))
+            if has and was != way:
+                added[self.name].append(f"{self.key(one)} : goto {self.name}/{way}")
+                ways.add(way)
         for way in sorted(ways and ways - _some_ways(old)):
             yield from chain(f"{self.name}/{way}", self.rules(_chosen(way)))
         for verb, maps in (("delete", gone), ("add", added)):
