@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from swarmpy.client.streams import Changes
+from swarmpy.core.slots import oldest_first
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.tables import SCHEMAS
 
@@ -43,4 +44,4 @@ class Picture:
     def tasks_of(self, service_id: str) -> list[Task]:
         """Return a service's tasks, by slot, then node, the oldest first."""
         mine = [task for task in self.tasks.values() if task.service_id == service_id]
-        return sorted(mine, key=lambda task: (task.slot, task.node_id, task.created_at_ms, task.id))
+        return sorted(mine, key=lambda task: (task.slot, task.node_id, oldest_first(task)))

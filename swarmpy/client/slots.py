@@ -12,7 +12,7 @@ from swarmpy.core.mode import is_job
 from swarmpy.core.pod import crash_loop
 from swarmpy.core.present_run import is_of_this_version
 from swarmpy.core.restart import may_end
-from swarmpy.core.slots import SlotKey, key_of
+from swarmpy.core.slots import SlotKey, key_of, oldest_first
 from swarmpy.core.task_life import (
     has_completed,
     has_failed,
@@ -83,7 +83,7 @@ def slots_of(service: Service, tasks: Iterable[Task]) -> list[Slot]:
         if is_of_this_version(service, task):
             groups.setdefault(key_of(task), []).append(task)
     for group in groups.values():
-        group.sort(key=lambda task: (is_live(task) and keeps_slot(task), task.created_at_ms))
+        group.sort(key=lambda task: (is_live(task) and keeps_slot(task), oldest_first(task)))
     return [Slot(service, tuple(group)) for group in groups.values()]
 
 

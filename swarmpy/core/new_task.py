@@ -1,6 +1,6 @@
 """Makes tasks: from what a service asks for now, or in the place of another task.
 
-A task's id and times stay empty here: they are filled in where it is stored.
+A task's id, sequence and times stay empty here: they are filled in where it is stored.
 """
 
 from __future__ import annotations

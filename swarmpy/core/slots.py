@@ -53,7 +53,7 @@ def key_of(task: Task) -> SlotKey:
 def slots_of(tasks: Iterable[Task]) -> list[Slot]:
     """Return the slots of one service's tasks, in the order of their keys."""
     groups: dict[SlotKey, list[Task]] = {}
-    for task in sorted(tasks, key=_age):
+    for task in sorted(tasks, key=oldest_first):
         groups.setdefault(key_of(task), []).append(task)
     return [
         Slot(key, tuple(groups[key]), tuple(filter(keeps_slot, groups[key])))
@@ -66,5 +66,6 @@ def held_slots(tasks: Iterable[Task]) -> dict[SlotKey, Slot]:
     return {slot.key: slot for slot in slots_of(tasks) if slot.holders}
 
 
-def _age(task: Task) -> tuple[int, int, str]:
-    return (task.created_at_ms, task.start_after_ms, task.id)
+def oldest_first(task: Task) -> tuple[int, int, int, str]:
+    """Sort by the log: a leader's clock may be behind that of the last one, or be set back."""
+    return (task.sequence, task.created_at_ms, task.start_after_ms, task.id)

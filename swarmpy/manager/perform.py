@@ -101,6 +101,7 @@ def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -
 def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) -> None:
     match action:
         case CreateTask(task):
+            task.sequence = tx.view.index
             tx.tasks.create(_with_id(task, ids))
             if task.service_id:
                 tx.services.check(task.service_id)

@@ -32,7 +32,6 @@ class Store:
 
     def __init__(self, clock: Clock, ids: IdSource, *, guarded: bool = False) -> None:
         self.view = View()
-        self.index = 0
         self._clock = clock
         self._ids = ids
         self._propose: Propose | None = None
@@ -43,6 +42,10 @@ class Store:
         self._guard = WriteGuard(self.view) if guarded else None
         self.observers: list[Callable[[Commit], None]] = []
         """Called in `apply`, after each commit. For invariants in tests."""
+
+    @property
+    def index(self) -> int:
+        return self.view.index
 
     def connect(self, propose: Propose) -> None:
         """Say how transactions reach the log."""
@@ -119,7 +122,7 @@ class Store:
         """Apply one committed transaction. Deterministic; never raises."""
         if self._guard:
             self._guard.check()
-        self.index = index
+        self.view.index = index
         transaction = Transaction.FromString(entry)
         if transaction.id in self._recent:
             return
@@ -148,7 +151,7 @@ class Store:
                 table.drop(row.id)
         for name, rows in rows_in(parsed.rows):
             self.view.table(name).put_all({row.id: row for row in rows})
-        self.index = parsed.index
+        self.view.index = parsed.index
         self._recent = OrderedDict.fromkeys(parsed.recent_transaction_ids)
         if self._guard:
             self._guard.remember_all()

@@ -38,6 +38,8 @@ class View:
     """All tables. Hold it across no `await`: the next commit changes it."""
 
     def __init__(self) -> None:
+        self.index = 0
+        """Of the last entry of the log that it shows."""
         self.clusters = Table[Cluster](BY_NAME["clusters"])
         self.nodes = Table[Node](BY_NAME["nodes"])
         self.services = Table[Service](BY_NAME["services"])
@@ -77,6 +79,7 @@ class NotedView(View):
     """The same picture; it knows where it was read."""
 
     def __init__(self, view: View) -> None:
+        self.index = view.index
         self._view = view
 
     def __getattr__(self, name: str) -> NotedTable[Any]:

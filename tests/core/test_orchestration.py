@@ -211,6 +211,7 @@ EVENTS = st.lists(
         st.tuples(st.just("drain"), st.sampled_from(["n1", "n2"])),
         st.tuples(st.just("activate"), st.sampled_from(["n1", "n2"])),
         st.tuples(st.just("kill"), st.integers(0, 9)),
+        st.tuples(st.just("set back"), st.sampled_from([1, 30_000])),
         st.tuples(st.just("wait"), st.sampled_from([0, 100, 700, 5000])),
         st.tuples(
             st.just("order"),
@@ -257,6 +258,8 @@ def happen(world: ToyWorld, spec: ServiceSpec, kind: str, value: Any) -> None:
         case "kill":
             if running := world.running():
                 world.kill(running[value % len(running)])
+        case "set back":
+            world.clock.now_ms -= value
         case "wait":
             world.settle(value)
         case _:
@@ -308,3 +311,18 @@ def test_a_drain_never_takes_more_than_the_budget_allows() -> None:
     assert_in_order(world, 9)
     assert not [task for task in world.running() if task.node_id == "n1"]
     assert min(fewest) == 7
+
+
+@pytest.mark.parametrize("behind_ms", [0, 30_000])
+def test_a_leader_whose_clock_is_behind_relieves_each_task_once(behind_ms: int) -> None:
+    world = ToyWorld(node_count=2)
+    spec = web(replicas=8)
+    spec.update.order = UPDATE_ORDER_START_FIRST
+    spec.update.parallelism = 8
+    world.deploy(spec)
+    world.settle(0)
+    world.clock.now_ms -= behind_ms
+    happen_to_node(world, "n1", "drain")
+    world.settle()
+    assert_in_order(world, 8)
+    assert len(world.tasks()) == 8 + 4

@@ -47,6 +47,7 @@ STOP_MS = 200
 """How long a task takes to stop."""
 TURNS = 2000
 """Without an end after so many turns, decisions fight."""
+TASKS_MAX = 300
 
 
 class ToyClock:
@@ -165,7 +166,7 @@ class ToyWorld:
     def tasks(self, service_id: str = "s1") -> list[Task]:
         """Return all tasks of a service, oldest first."""
         rows = self.view.tasks.by("service_id", service_id)
-        return sorted(rows, key=lambda task: (task.created_at_ms, task.start_after_ms))
+        return sorted(rows, key=lambda task: task.sequence)
 
     def holders(self, service_id: str = "s1") -> list[Task]:
         return [task for task in self.tasks(service_id) if keeps_slot(task)]
@@ -198,6 +199,7 @@ class ToyWorld:
         """Go on until nothing happens any more, or for so long."""
         end_ms = self.clock.now_ms + for_ms
         for _ in range(TURNS):
+            assert len(self.view.tasks) < TASKS_MAX, "tasks are made without end"
             self._look_again = []
             if self.decide() | self.work():
                 continue

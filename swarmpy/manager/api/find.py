@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.slots import oldest_first
 from swarmpy.core.task_life import keeps_slot
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.objects_pb2 import Node, Service, Task
@@ -41,7 +42,7 @@ def find_task(view: View, reference: str) -> Task:
             return view.tasks.resolve(reference)
     if not in_slot:
         raise NotFound.named("task", reference)
-    return max(in_slot, key=lambda task: (keeps_slot(task), task.created_at_ms, task.version))
+    return max(in_slot, key=lambda task: (keeps_slot(task), oldest_first(task)))
 
 
 def _called(view: View, reference: str) -> list[Task]:
