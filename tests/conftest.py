@@ -17,7 +17,11 @@ SKIPPED = 9
 # Shells have what they start in the background ignore Ctrl-C, and so would all that tests start.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-settings.register_profile("untimed", deadline=None)  # a busy machine breaks no promise of ours
+settings.register_profile(
+    "untimed",
+    deadline=None,  # a busy machine breaks no promise of ours
+    derandomize="SWARMPY_SAME_EXAMPLES" in os.environ,
+)
 settings.load_profile("untimed")
 
 

@@ -37,7 +37,7 @@ LISTED = (
     ("ip", "-o", "address"),
     ("ip", "rule"),
     ("ip", "route", "show", "table", "all"),
-    ("ip", "neigh"),
+    ("ip", "neigh", "show", "nud", "permanent"),  # others the kernel learns, and forgets
     ("bridge", "fdb"),
     ("ip", "netns"),
     ("nft", "--stateless", "list", "ruleset"),
