@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from fractions import Fraction
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -11,7 +12,8 @@ from swarmpy.core.protocol import PROTOCOLS
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
 from swarmpy.dataplane.nftables.rules import changes, whole
 from swarmpy.dataplane.nftables.skeleton import Options, skeleton
-from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesOf
+from swarmpy.dataplane.nftables.spread import DRAWS
+from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesOf, moved
 
 Table = dict[str, dict[str, str]]
 """Set or map -> key -> value; and "chain NAME" -> its rules, by their place."""
@@ -91,23 +93,30 @@ def elements(table: Table) -> Table:
     return {name: what for name, what in table.items() if not counted.fullmatch(name)}
 
 
+def between(old: Rules, new: Rules) -> str:
+    return changes(old, new, moved(old, new))
+
+
 @given(RULES, RULES)
 def test_changes_lead_to_what_would_be_written_anew(old: Rules, new: Rules) -> None:
     before = read(whole(old, Options()), {})
-    assert elements(read(changes(old, new), before)) == elements(read(whole(new, Options()), {}))
+    assert elements(read(between(old, new), before)) == elements(read(whole(new, Options()), {}))
 
 
 @given(RULES)
 def test_no_change_is_no_command(rules: Rules) -> None:
-    assert changes(rules, rules) == ""
+    assert between(rules, rules) == ""
 
 
 @given(RULES)
-def test_every_slot_that_may_be_drawn_is_there(rules: Rules) -> None:
+def test_every_task_has_its_slot(rules: Rules) -> None:
     table = read(whole(rules, Options()), {})
     for listener, hops in rules.published.items():
         key = f"{listener.protocol} . {listener.port}"
-        assert table["published"][key] == f"goto published/{len(hops)}"
+        assert (
+            table["published"][key]
+            == f"goto published/{DRAWS if len(hops) <= DRAWS else 2 * DRAWS}"
+        )
         slots = [f"{listener.port} . {n}" for n in range(len(hops))]
         found = [table[f"{listener.protocol}_hops"][slot] for slot in slots]
         assert found == [f"{hop.address} . {hop.port}" for hop in hops]
@@ -118,16 +127,31 @@ def test_every_slot_that_may_be_drawn_is_there(rules: Rules) -> None:
         assert tuple(table["tasks"][slot] for slot in slots) == tasks
 
 
+@given(st.integers(0, 3 * DRAWS), st.integers(1, 3 * DRAWS))
+def test_all_tasks_are_equally_likely_and_one_is_certain(before: int, count: int) -> None:
+    one = Virtual("10.5.0.99", "10.5.0.0/24")
+    old, new = (
+        Rules(virtual={one: tuple(f"10.5.0.{n}" for n in range(size))}) for size in (before, count)
+    )
+    table = read(between(old, new), read(whole(old, Options()), {}))
+    chain = table[table["virtual"][one.address].replace("goto", "chain")]
+    chances = [Fraction()] * count
+    for slots in map(int, re.findall(r"random mod (\d+)", " ".join(chain.values()))):
+        each = (Fraction(1) - sum(chances)) / slots
+        chances = [had + each * (slot < slots) for slot, had in enumerate(chances)]
+    assert chances == [Fraction(1, len(table["tasks"]))] * count
+
+
 def test_one_change_touches_what_changed_however_large_the_table_is() -> None:
     many = {
         Virtual(f"10.5.{n // 200}.{n % 200}", "10.5.0.0/16"): ("10.5.250.1", "10.5.250.2")
         for n in range(1000)
     }
     one = Virtual("10.5.0.7", "10.5.0.0/16")
-    commands = changes(Rules(virtual=many), Rules(virtual={**many, one: ("10.5.250.1",)}))
-    assert len(commands) < 600
+    commands = between(Rules(virtual=many), Rules(virtual={**many, one: ("10.5.250.1",)}))
+    assert commands == "delete element ip swarmpy tasks { 10.5.0.7 . 1 }\n"
     replaced = Rules(virtual={**many, one: ("10.5.250.1", "10.5.250.3")})
-    assert changes(Rules(virtual=many), replaced).splitlines() == [
+    assert between(Rules(virtual=many), replaced).splitlines() == [
         "delete element ip swarmpy tasks { 10.5.0.7 . 1 }",
         "add element ip swarmpy tasks { 10.5.0.7 . 1 : 10.5.250.3 }",
     ]

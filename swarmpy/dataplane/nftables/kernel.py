@@ -89,7 +89,7 @@ class Kernel:
             had = {one.address for one in news.virtual if one in before.virtual}
             wanted = {one.address for one in news.virtual if one in rules.virtual}
             self._routes.stop_answering(had - wanted)
-            commands = changes(before, rules)
+            commands = changes(before, rules, news)
             if commands:
                 self._run(commands)
             self._routes.answer(wanted - had)

@@ -17,24 +17,24 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from swarmpy.core.changes import changed_keys
+from swarmpy.core.routing import Virtual
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.node_marks import from_nodes, to_nodes
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
 from swarmpy.dataplane.nftables.spread import PUBLISHED, VIRTUAL, VIRTUAL_PORTS
-from swarmpy.dataplane.nftables.wanted import Rules
+from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
 
 
 def whole(rules: Rules, options: Options) -> str:
     """Return the commands that make our table this and nothing else, whatever it was before."""
     lines = [f"add table {TABLE}", f"delete table {TABLE}", *skeleton(options)]
-    lines += _steps(Rules(), rules)
+    lines += _steps(Rules(), rules, moved(Rules(), rules))
     return "\n".join(lines) + "\n"
 
 
-def changes(old: Rules, new: Rules) -> str:
+def changes(old: Rules, new: Rules, news: Moved) -> str:
     """Return the commands that lead from `old` to `new` in one step; "" when nothing changes."""
-    lines = list(_steps(old, new))
+    lines = list(_steps(old, new, news))
     return "\n".join(lines) + "\n" if lines else ""
 
 
@@ -43,7 +43,7 @@ def removal() -> str:
     return f"add table {TABLE}\ndelete table {TABLE}\n"
 
 
-def _steps(old: Rules, new: Rules) -> Iterator[str]:
+def _steps(old: Rules, new: Rules, news: Moved) -> Iterator[str]:
     yield from _own(old.own, new.own)
     yield from elements("delete", "in_our_name", map(PUBLISHED.key, sorted(old.snat - new.snat)))
     yield from elements("add", "in_our_name", map(PUBLISHED.key, sorted(new.snat - old.snat)))
@@ -51,10 +51,10 @@ def _steps(old: Rules, new: Rules) -> Iterator[str]:
     yield from to_nodes(old.answering, new.answering)
     yield from elements("delete", "external", sorted(old.external - new.external))
     yield from elements("add", "external", sorted(new.external - old.external))
-    yield from _virtual_addresses(old, new)
-    yield from VIRTUAL.steps(old.virtual, new.virtual)
-    yield from VIRTUAL_PORTS.steps(old.ports, new.ports)
-    yield from PUBLISHED.steps(old.published, new.published)
+    yield from _virtual_addresses(old, new, news.virtual)
+    yield from VIRTUAL.steps(old.virtual, new.virtual, news.virtual)
+    yield from VIRTUAL_PORTS.steps(old.ports, new.ports, news.ports)
+    yield from PUBLISHED.steps(old.published, new.published, news.listeners)
 
 
 def _own(old: Collection[str], new: Collection[str]) -> Iterator[str]:
@@ -86,8 +86,7 @@ def _networks(old: set[str], new: set[str]) -> Iterator[str]:
         )
 
 
-def _virtual_addresses(old: Rules, new: Rules) -> Iterator[str]:
-    changed = changed_keys(old.virtual, new.virtual)
+def _virtual_addresses(old: Rules, new: Rules, changed: Collection[Virtual]) -> Iterator[str]:
     gone = [one.address for one in changed if one not in new.virtual]
     added = [one.address for one in changed if one not in old.virtual]
     if gone or added:

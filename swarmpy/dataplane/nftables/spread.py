@@ -1,7 +1,12 @@
 """The three things that lead to one of several tasks, in nft's own language. Pure.
 
-Each has a map of verdicts, which says how a slot is chosen, and maps of the slots. Only what
-differs is written: a new verdict has the kernel check all the others.
+Each has a map of verdicts, which says how a slot is chosen, and maps of the slots. A new verdict
+has the kernel check all the others, so one verdict serves many numbers of tasks:
+
+    one of 16 slots ─ empty? ─▶ one of 15 ─ empty? ─▶ ... ─▶ one of 1
+
+Every draw is fair to the slots that are filled, and with n tasks the one among n cannot miss.
+Source: rejection sampling; a rule whose lookup finds nothing is passed over.
 """
 
 from __future__ import annotations
@@ -9,15 +14,19 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass
+from itertools import product
+from math import ceil
 from typing import Final, Generic, TypeVar
 
 from swarmpy.core.affinity import SLOTS, ByClient
-from swarmpy.core.changes import changed_keys
 from swarmpy.core.protocol import PROTOCOLS
 from swarmpy.core.routing import Listener, Virtual, VirtualPort
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
 from swarmpy.dataplane.nftables.wanted import Hop
+
+DRAWS: Final = 16
+"""In one chain. Raised: verdicts change less often, and first packets take more lookups."""
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -34,14 +43,16 @@ class Spread(Generic[K, V]):
     slots: Callable[[K], tuple[str, str]]
     """The map of its slots, and how their keys begin."""
     value: Callable[[V], str]
-    rules: Callable[[str], Iterable[str]]
-    """Of a chain, from the expression that gives a slot."""
+    rules: Callable[[Sequence[str]], Iterable[str]]
+    """Of a chain, from the expressions that each give a slot."""
 
-    def steps(self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]]) -> Iterator[str]:
-        """Yield the commands that lead from `old` to `new`."""
+    def steps(
+        self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]], moved: Iterable[K]
+    ) -> Iterator[str]:
+        """Yield the commands that lead from `old` to `new`, which differ in `moved`."""
         gone, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
         ways: set[str] = set()
-        for one in changed_keys(old, new):
+        for one in moved:
             had, has = old.get(one, ()), new.get(one, ())
             name, head = self.slots(one)
             gone[name] += [f"{head} . {slot}" for slot in _unlike(had, has)]
@@ -53,7 +64,7 @@ class Spread(Generic[K, V]):
                 added[self.name].append(f"{self.key(one)} : goto {self.name}/{way}")
                 ways.add(way)
         for way in sorted(ways and ways - _some_ways(old)):
-            yield from chain(f"{self.name}/{way}", self.rules(_chosen(way)))
+            yield from chain(f"{self.name}/{way}", self.rules(_draws(way)))
         for verb, maps in (("delete", gone), ("add", added)):
             for name, each in maps.items():
                 yield from elements(verb, name, each)
@@ -66,8 +77,10 @@ def _unlike(ours: Sequence[V], theirs: Sequence[V]) -> list[int]:
 
 
 def _way(slots: Sized) -> str:
-    """Return how one of these is chosen, as the name of the chain that does it: "3", "client"."""
-    return "client" if slots and isinstance(slots, ByClient) else str(len(slots))
+    """Return how one of these is chosen, as the name of the chain that does it: "16", "client"."""
+    if slots and isinstance(slots, ByClient):
+        return "client"
+    return str(ceil(len(slots) / DRAWS) * DRAWS)
 
 
 def _some_ways(written: Mapping[K, Sized]) -> set[str]:
@@ -76,23 +89,23 @@ def _some_ways(written: Mapping[K, Sized]) -> set[str]:
     return set(map(_way, unlike.values()))
 
 
-def _chosen(way: str) -> str:
+def _draws(way: str) -> list[str]:
     if way == "client":
-        return f"jhash ip saddr mod {SLOTS} seed 0x5350"  # the same on every node
-    return f"numgen random mod {way}"
+        return [f"jhash ip saddr mod {SLOTS} seed 0x5350"]  # the same on every node
+    return [f"numgen random mod {int(way) - missed}" for missed in range(DRAWS)]
 
 
-def _to_hops(slot: str) -> Iterator[str]:
+def _to_hops(draws: Sequence[str]) -> Iterator[str]:
     yield f"ct mark set ct mark | {PUBLISHED_MARK}"
     yield f"{FLOWS} ct mark set ct mark | {FLOW_MARK}"
-    for protocol in PROTOCOLS:
+    for protocol, slot in product(PROTOCOLS, draws):
         yield f"dnat ip to {protocol} dport . {slot} map @{protocol}_hops"
 
 
-def _to_targets(slot: str) -> Iterator[str]:
+def _to_targets(draws: Sequence[str]) -> Iterator[str]:
     yield f"ip daddr @external ct mark set ct mark | {PUBLISHED_MARK}"
     yield f"ip daddr @external {FLOWS} ct mark set ct mark | {FLOW_MARK}"
-    for protocol in PROTOCOLS:
+    for protocol, slot in product(PROTOCOLS, draws):
         yield f"dnat ip to ip daddr . {protocol} dport . {slot} map @{protocol}_targets"
 
 
@@ -101,7 +114,7 @@ VIRTUAL: Final = Spread[Virtual, str](
     key=lambda one: one.address,
     slots=lambda one: ("tasks", one.address),
     value=str,
-    rules=lambda slot: [f"dnat to ip daddr . {slot} map @tasks"],
+    rules=lambda draws: (f"dnat to ip daddr . {slot} map @tasks" for slot in draws),
 )
 PUBLISHED: Final = Spread[Listener, Hop](
     "published",
