@@ -11,6 +11,7 @@ from swarmpy.agent.overlays import Overlays
 from swarmpy.agent.routes import Routes
 from swarmpy.agent.worker import Worker
 from swarmpy.core.heard import MESH, endpoint_of
+from swarmpy.core.tunnel_keys import preshared_keys
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_DEAD,
     GOSSIP_STATE_LEFT,
@@ -61,6 +62,8 @@ class Neighbourhood:
 
     async def _hear(self) -> None:
         async for picture in self._neighbours.watch():
+            members = (one.member for one in picture.members.values())
+            self._overlays.share(preshared_keys(self._neighbours.keys, members))
             self._hearing.hear(picture)
 
 

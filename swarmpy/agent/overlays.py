@@ -50,6 +50,7 @@ class Overlays:
         """Ids of overlays that were made here: whom they could hide, they did not."""
         self._tasks: dict[str, Task] = {}
         self._believed = Whereabouts()
+        self._preshared: Mapping[str, bytes] = {}
         self._peers: dict[str, Derived[str, GossipEndpoint, str]] = {}
         """Of each network that a task here is in."""
         self._forget_found_at: float | None = None
@@ -97,6 +98,13 @@ class Overlays:
         self._believed.hear(picture.endpoints, dead)
         if any(before.get(key) is not self._believed.networks.get(key) for key in self._peers):
             self.refresh()
+
+    def share(self, preshared: Mapping[str, bytes]) -> None:
+        """Let these go into handshakes from now on, by node id."""
+        if preshared != self._preshared:
+            self._preshared = preshared
+            if self._peers:
+                self.refresh()
 
     async def bring(self, task: Task) -> Mapping[str, Bridge]:
         """Return the bridges of the overlays that a task is in, once they are there.
@@ -165,8 +173,10 @@ class Overlays:
         rows = [self._networks[one] for one in sorted(ids) if one in self._networks]
         self._peers = {row.id: self._peers.get(row.id) or Derived(peer_of) for row in rows}
         keys = self._believed.keys
+        ends = (end for end in self._believed.ends if end.node_id in self._preshared)
+        preshared = {end.key: self._preshared[end.node_id] for end in ends}
         found = [
-            overlay_of(row, self._peers_of(row), keys)
+            overlay_of(row, self._peers_of(row), keys, preshared)
             for row in rows
             if row.subnet and not self._hidden(row)
         ]
@@ -179,7 +189,7 @@ class Overlays:
     def _overlays_of(self, task: Task) -> list[Network]:
         ids = [held.network_id for held in task.addresses]
         rows = [self._networks[one] for one in ids if one in self._networks]
-        return [row for row in rows if overlay_of(row, {}, {}) is not None]
+        return [row for row in rows if overlay_of(row, {}, {}, {}) is not None]
 
     def _hidden(self, network: Network) -> str:
         """Return a host that this node would reach no more if it had a network; "" for none."""

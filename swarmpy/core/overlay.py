@@ -41,6 +41,8 @@ class OverlayNetwork:
     """Nothing leads out of it or into it."""
     keys: Mapping[str, bytes] = field(default_factory=dict)
     """Data address of another node -> its public key. What goes to a node without one is lost."""
+    preshared: Mapping[bytes, bytes] = field(default_factory=dict, repr=False)
+    """Public key -> what goes into handshakes with it. Who is left out keeps the one it has."""
 
 
 def is_overlay(spec: NetworkSpec) -> bool:
@@ -69,11 +71,14 @@ def mac_of(address: str) -> str:
 
 
 def overlay_of(
-    network: Network, peers: Mapping[str, str], keys: Mapping[str, bytes]
+    network: Network,
+    peers: Mapping[str, str],
+    keys: Mapping[str, bytes],
+    preshared: Mapping[bytes, bytes],
 ) -> OverlayNetwork | None:
     """Return what a node makes of a network; None when it is no overlay, or not allocated.
 
-    `keys` are those of all nodes that are known, by data address.
+    `keys` and `preshared` are those of all nodes that are known.
     """
     if not is_overlay(network.spec) or not network.vxlan_id or not network.subnet:
         return None
@@ -89,6 +94,7 @@ def overlay_of(
         keys={node: keys[node] for node in set(peers.values()) if node in keys}
         if is_encrypted(network.spec)
         else {},
+        preshared=preshared,
     )
 
 

@@ -102,6 +102,10 @@ class ProcessNeighbours:
             self._shown = self._seen
         return self._shown.picture(now) if len(self._shown) else NOTHING
 
+    @property
+    def keys(self) -> GossipKeyRing:
+        return self._wanted.keys
+
     async def watch(self) -> AsyncGenerator[GossipPicture, None]:
         while True:
             changed = self._changed

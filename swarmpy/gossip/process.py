@@ -74,6 +74,7 @@ class Process:
             me = GossipMember()
             me.CopyFrom(start.me)
             me.address = me.address or address
+            me.key_id = start.keys.primary_id
             # Whom it asks need not be secret, and SystemRandom asks the kernel each time.
             chance = random.Random(rng.random())  # noqa: S311
             return Gossip(me, PROFILES[start.profile or "default"], chance, now)
@@ -115,6 +116,8 @@ class Process:
                 member.streams.set_papers(order.papers)
             case "keys":
                 member.wire.set_keys(order.keys)
+                core.describe(now, key_id=order.keys.primary_id)
+                self._report.look_at(core.me.node_id)
             case "join":
                 core.join(order.join.members, now)
             case "changes":

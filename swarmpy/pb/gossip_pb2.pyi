@@ -85,6 +85,7 @@ class GossipMember(_message.Message):
     API_ADDRESS_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
     LEADER_ID_FIELD_NUMBER: _builtins.int
+    KEY_ID_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     address: _builtins.str
     """host:port, for datagrams and streams alike"""
@@ -98,6 +99,8 @@ class GossipMember(_message.Message):
     """Raft's, as it knows it"""
     leader_id: _builtins.str
     """the leader of that term, when it knows one"""
+    key_id: _builtins.int
+    """of the primary key of its ring"""
     def __init__(
         self,
         *,
@@ -108,10 +111,11 @@ class GossipMember(_message.Message):
         api_address: _builtins.str = ...,
         term: _builtins.int = ...,
         leader_id: _builtins.str = ...,
+        key_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "api_address", b"api_address", "epoch", b"epoch", "incarnation", b"incarnation", "leader_id", b"leader_id", "node_id", b"node_id", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "api_address", b"api_address", "epoch", b"epoch", "incarnation", b"incarnation", "key_id", b"key_id", "leader_id", b"leader_id", "node_id", b"node_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

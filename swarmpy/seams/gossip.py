@@ -56,6 +56,10 @@ class Neighbours(Protocol):
     @property
     def picture(self) -> GossipPicture: ...
 
+    @property
+    def keys(self) -> GossipKeyRing:
+        """What `set_keys` was given last. Not to be changed."""
+
     def watch(self) -> AsyncGenerator[GossipPicture, None]:
         """Yield what is known now, then after changes, at most ten times a second.
 
@@ -69,7 +73,10 @@ class Neighbours(Protocol):
         """Tell all what this node knows of managers; `api_address` is its own, if it is one."""
 
     def set_keys(self, ring: GossipKeyRing) -> None:
-        """Seal and open packets with these from now on. Without keys nothing is sent."""
+        """Seal and open packets with these from now on, and tell all which one is primary.
+
+        Without keys nothing is sent.
+        """
 
     def join(self, addresses: Iterable[str]) -> None:
         """Ask these (host:port) who is there; this node's own among them does no harm."""

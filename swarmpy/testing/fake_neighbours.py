@@ -7,6 +7,7 @@ import hashlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from swarmpy.core.gossip.statement import restated
 from swarmpy.errors import NotFound
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
@@ -116,16 +117,14 @@ class FakeNeighbours:
         self._tell()
 
     def describe(self, *, api_address: str, term: int, leader_id: str) -> None:
-        said = (self._me.api_address, self._me.term, self._me.leader_id)
-        if said != (api_address, term, leader_id):
-            me = GossipMember(api_address=api_address, term=term, leader_id=leader_id)
-            me.incarnation = self._me.incarnation + 1
-            me.node_id, me.address, me.epoch = self._me.node_id, self._me.address, self._me.epoch
-            self._me = me
+        said = restated(self._me, api_address=api_address, term=term, leader_id=leader_id)
+        if said is not None:
+            self._me = said
             self._tell()
 
     def set_keys(self, ring: GossipKeyRing) -> None:
         self.keys = ring
+        self._me = restated(self._me, key_id=ring.primary_id) or self._me
         self._tell()
 
     def join(self, addresses: Iterable[str]) -> None:

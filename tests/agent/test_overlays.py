@@ -102,6 +102,22 @@ async def test_tasks_of_other_nodes_are_where_neighbours_say(bed: Bed) -> None:
 
 
 @on_one_machine
+async def test_a_tunnel_gets_the_next_key_of_the_ring_when_both_ends_have(bed: Bed) -> None:
+    await run_on_net(bed)
+    other = neighbour(bed)
+    other.put_all(addresses_told(on_net("t2", "10.128.0.2"), "10.0.0.2", b"its key"))
+    await bed.until(lambda: peers(bed))
+    first = bed.overlay.networks["id-net"].preshared[b"its key"]
+    turned = GossipKeyRing(keys=[*RING.keys, GossipKey(id=2, key=b"n" * 32)], primary_id=2)
+    bed.neighbours.set_keys(turned)
+    await bed.clock.sleep(60)
+    assert bed.overlay.networks["id-net"].preshared[b"its key"] == first
+    other.set_keys(turned)
+    await bed.clock.sleep(1)
+    assert bed.overlay.networks["id-net"].preshared[b"its key"] != first
+
+
+@on_one_machine
 async def test_an_agent_that_starts_again_leaves_overlays_as_they_are(bed: Bed) -> None:
     await run_on_net(bed)
     other = neighbour(bed)

@@ -74,10 +74,10 @@ def test_what_a_node_makes_of_a_network(row: Network, made: bool) -> None:
     wanted = OverlayNetwork(
         NET, 4097, "10.128.0.254/24", 0, peers, is_encrypted=True, keys={"192.0.2.9": b"nine"}
     )
-    assert overlay_of(row, peers, keys) == (wanted if made else None)
+    assert overlay_of(row, peers, keys, {}) == (wanted if made else None)
     row.spec.encrypted = False
     unencrypted = replace(wanted, is_encrypted=False, keys={})
-    assert overlay_of(row, peers, keys) == (unencrypted if made else None)
+    assert overlay_of(row, peers, keys, {}) == (unencrypted if made else None)
 
 
 def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:

@@ -148,6 +148,7 @@ async def test_no_packet_is_refused_while_keys_are_rotated_under_way(tmp_path: P
     ring = RING
     async with running(a, b):
         await sees(b, lambda seen: "a" in seen.members)
+        assert b.picture.members["a"].member.key_id == ring.primary_id
         for number in range(6):
             after = next_ring(ring, bytes([number]) * 32, due_at_ms(ring))
             assert after is not None
@@ -156,6 +157,7 @@ async def test_no_packet_is_refused_while_keys_are_rotated_under_way(tmp_path: P
             a.put_all([endpoint(f"t{number}")])
             await sees(b, partial(is_told, f"t{number}"))
             b.set_keys(ring)
+        await sees(b, lambda seen: seen.members["a"].member.key_id == ring.primary_id)
         for node in (a, b):
             assert node.picture.dropped["foreign"] == 0
             assert node.picture.dropped["forged"] == 0

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.dataplane.overlay.wireguard import CARRIERS, KernelWireGuard
+import subprocess
+
+from swarmpy.dataplane.overlay.wireguard import CARRIERS, KernelWireGuard, WireGuardProgram
 from swarmpy.seams import Bridge
 from tests.dataplane.wireguard.machines import two_machines
 
@@ -24,3 +26,18 @@ def test_containers_talk_and_nobody_reads_or_injects() -> None:
         assert one.overlay.tunnel.look() == {other.address: other.overlay.public_key}
         one.install(one)  # the other one was removed
         assert not one.hears(other, CANARY)
+
+
+def test_the_kernel_and_the_program_talk_whoever_begins() -> None:
+    subprocess.run(["modprobe", "tun"], check=True)
+    with two_machines(CARRIERS, (WireGuardProgram(),)) as ends:
+        for here, there in (ends, ends[::-1]):
+            assert here.install(there) == Bridge("swb5000", 1390)
+            here.start_container(1390)
+        for first, second in (ends, ends[::-1]):
+            for here, there in (ends, ends[::-1]):
+                here.install(here)  # their sessions are forgotten
+                here.install(there)
+            assert any(second.hears(first, CANARY) for _ in range(20))
+            first.install(second, preshared=b"n" * 32)  # a session outlasts that
+            assert any(first.hears(second, CANARY) for _ in range(20))

@@ -25,7 +25,7 @@ from swarmpy.core.gossip.own import Own
 from swarmpy.core.gossip.probes import Probes
 from swarmpy.core.gossip.profile import Profile
 from swarmpy.core.gossip.roster import Roster
-from swarmpy.core.gossip.statement import Statement
+from swarmpy.core.gossip.statement import Statement, restated
 from swarmpy.core.gossip.streams import Streams
 from swarmpy.core.gossip.table import Table
 from swarmpy.pb.gossip_pb2 import (
@@ -182,13 +182,10 @@ class Gossip:
 
     # --- what this node says
 
-    def describe(self, now: float, *, api_address: str, term: int, leader_id: str) -> None:
-        """Tell all what this node knows of managers. Costs a rumour when it is new."""
-        said = GossipMember()
-        said.CopyFrom(self.me)
-        said.api_address, said.term, said.leader_id = api_address, term, leader_id
-        if said != self.me and not self._statement.is_leaving:
-            said.incarnation += 1
+    def describe(self, now: float, **fields: str | int) -> None:
+        """Tell all these fields of this node's `GossipMember`. Costs a rumour when one is new."""
+        said = restated(self.me, **fields)
+        if said is not None and not self._statement.is_leaving:
             self._statement.say(said, now)
 
     def put(self, endpoint: GossipEndpoint, now: float) -> None:

@@ -61,3 +61,15 @@ class Statement:
 
     def _tell(self) -> None:
         self._desk.rumours.add(self._desk.me.node_id, self._roster.own.rumour(""))
+
+
+def restated(before: GossipMember, **fields: str | int) -> GossipMember | None:
+    """Return the next thing that a member says of itself; None when these fields are no news."""
+    if all(getattr(before, name) == value for name, value in fields.items()):
+        return None
+    said = GossipMember()
+    said.CopyFrom(before)
+    said.incarnation += 1
+    for name, value in fields.items():
+        setattr(said, name, value)
+    return said

@@ -56,6 +56,8 @@ class Tunnel:
         self._best = best_of(carriers, netns)
         self._carrier = self._found()
         self._peers: dict[str, bytes] = {}
+        self._preshared: dict[bytes, bytes] = {}
+        """What each peer was given last, by its public key."""
         self._way_bytes = 0
         self._private = X25519PrivateKey.from_private_bytes(self._key_found() or os.urandom(32))
 
@@ -101,8 +103,12 @@ class Tunnel:
         self._carrier = self._carry(way_bytes)
         return is_new
 
-    def set_peers(self, peers: Mapping[str, bytes], *, keep_others: bool) -> None:
+    def set_peers(
+        self, peers: Mapping[str, bytes], preshared: Mapping[bytes, bytes], *, keep_others: bool
+    ) -> None:
         """Know these by address; others are forgotten, unless they are kept.
+
+        `preshared` is as in `OverlayNetwork`.
 
         Raises:
             OSError, NetlinkError: what carries it has gone.
@@ -113,10 +119,13 @@ class Tunnel:
             if is_other or peers.get(address, key) != key:
                 self._carrier.remove(self.interface, self.netns, key)
                 del self._peers[address]
+                self._preshared.pop(key, None)
         for address, key in peers.items():
-            if address not in self._peers and address != self._address:
-                self._carrier.put(self.interface, self.netns, address, key)
-                self._peers[address] = key
+            had = self._preshared.get(key, b"")
+            secret = preshared.get(key, had)
+            if address != self._address and (address not in self._peers or secret != had):
+                self._carrier.put(self.interface, self.netns, address, key, secret)
+                self._peers[address], self._preshared[key] = key, secret
 
     def try_peers(self) -> dict[str, float | None]:
         """Return how long each peer takes to answer a packet of full size, in seconds.
@@ -137,7 +146,7 @@ class Tunnel:
         if namespace.exists(self.netns):
             self._remove_interface()
         namespace.remove(self.netns)
-        self._carrier, self._peers = None, {}
+        self._carrier, self._peers, self._preshared = None, {}, {}
 
     def _remove_interface(self) -> None:
         """It may not have got to its place."""

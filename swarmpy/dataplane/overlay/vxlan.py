@@ -164,10 +164,11 @@ class VxlanOverlay:
                 self.tunnel.remove()
             return ""
         keys = {node: key for one in encrypted for node, key in one.keys.items()}
+        preshared = {key: secret for one in encrypted for key, secret in one.preshared.items()}
         try:
             if self.tunnel.make(way_bytes):
                 self._remove_encrypted(kernel)
-            self.tunnel.set_peers(keys, keep_others=keep_others)
+            self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
         except (OSError, NetlinkError) as error:
             return (
                 f"it is encrypted, and this node cannot do that: {error}; modprobe wireguard, "

@@ -52,7 +52,10 @@ class Carrier(Protocol):
     def peers(self, interface: str, netns: str) -> dict[str, bytes]:
         """Return public keys by address."""
 
-    def put(self, interface: str, netns: str, address: str, public_key: bytes) -> None: ...
+    def put(
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
+    ) -> None:
+        """Know a peer; its sessions go on. An empty `preshared` leaves the one that it has."""
 
     def remove(self, interface: str, netns: str, public_key: bytes) -> None: ...
 
@@ -88,7 +91,9 @@ class KernelWireGuard:
             for allowed in peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
         }
 
-    def put(self, interface: str, netns: str, address: str, public_key: bytes) -> None:
+    def put(
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
+    ) -> None:
         peer = {
             "public_key": base64.b64encode(public_key).decode(),
             "endpoint_addr": address,
@@ -96,6 +101,8 @@ class KernelWireGuard:
             "replace_allowed_ips": True,
             "allowed_ips": [f"{address}/{ip_address(address).max_prefixlen}"],
         }
+        if preshared:
+            peer["preshared_key"] = base64.b64encode(preshared).decode()
         self._set(interface, netns, peer=peer)
 
     def remove(self, interface: str, netns: str, public_key: bytes) -> None:
@@ -150,13 +157,16 @@ class WireGuardProgram:
                 found[value.partition("/")[0]] = key
         return found
 
-    def put(self, interface: str, netns: str, address: str, public_key: bytes) -> None:
+    def put(
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
+    ) -> None:
         host = f"[{address}]" if ":" in address else address
         _tell(
             interface,
             f"public_key={public_key.hex()}",
             f"endpoint={host}:{TUNNEL_PORT}",
             f"allowed_ip={address}/{ip_address(address).max_prefixlen}",
+            *([f"preshared_key={preshared.hex()}"] if preshared else []),
         )
 
     def remove(self, interface: str, netns: str, public_key: bytes) -> None:

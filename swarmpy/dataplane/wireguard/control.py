@@ -5,6 +5,7 @@
     public_key=HEX
     endpoint=192.0.2.7:7949
     allowed_ip=192.0.2.7/32
+    preshared_key=HEX
     (empty line)
 
 Source: https://www.wireguard.com/xplatform/. Of it there is what the daemon needs; other words are
@@ -73,6 +74,7 @@ def _state(tunnel: Tunnel) -> Iterator[str]:
         address = ip_address(peer.address)
         seconds, nanoseconds = divmod(peer.handshake_at_ns, 10**9)
         yield f"public_key={public.hex()}"
+        yield f"preshared_key={peer.preshared.hex()}"
         yield f"endpoint={_joined(*peer.endpoint)}"
         yield f"allowed_ip={address}/{address.max_prefixlen}"
         yield f"last_handshake_time_sec={seconds}"
@@ -96,6 +98,8 @@ def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
                 endpoint = host.strip("[]"), int(port)
             case "allowed_ip":
                 tunnel.put(public, endpoint, ip_address(value.partition("/")[0]).packed)
+            case "preshared_key" if public in tunnel.peers:
+                tunnel.peers[public].preshared = bytes.fromhex(value)
             case "remove" if value == "true":
                 tunnel.remove(public)
             case _:

@@ -25,6 +25,8 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 INITIATION, RESPONSE, TRANSPORT = 1, 2, 4
 """Kinds of messages. 3 asks for a cookie, which only a peer that is flooded does."""
+TRANSPORT_GCM: Final = 0x84
+"""Our own, which kernels drop: see session.py."""
 INITIATION_BYTES: Final = 148
 RESPONSE_BYTES: Final = 92
 NO_COOKIE: Final = bytes(16)
@@ -112,7 +114,7 @@ class Initiation:
             struct.pack("<II", INITIATION, ours) + public + me + when, peer
         )
 
-    def finish(self, response: bytes) -> Keys | None:
+    def finish(self, response: bytes, preshared: bytes) -> Keys | None:
         """Return the keys; None: this is no answer of that peer to this."""
         if len(response) != RESPONSE_BYTES or not is_meant_for(public_of(self._private), response):
             return None
@@ -122,7 +124,7 @@ class Initiation:
         try:
             talk.mix(_agree(self._ephemeral, public))
             talk.mix(_agree(self._private, public))
-            talk.open(talk.mix_shared(NO_SHARED_KEY), nothing)
+            talk.open(talk.mix_shared(preshared), nothing)
         except (InvalidTag, ValueError):
             return None
         send, receive = talk.end()
@@ -156,13 +158,15 @@ def read_initiation(private: X25519PrivateKey, message: bytes) -> Asked | None:
     return Asked(who, timestamp, theirs, public, talk)
 
 
-def respond(asked: Asked, ours: int, ephemeral: X25519PrivateKey) -> tuple[bytes, Keys]:
+def respond(
+    asked: Asked, ours: int, ephemeral: X25519PrivateKey, preshared: bytes
+) -> tuple[bytes, Keys]:
     """Return the answer and the keys. To be called once for each `Asked`."""
     public, talk = public_of(ephemeral), asked.transcript
     talk.mix_ephemeral(public)
     talk.mix(_agree(ephemeral, asked.ephemeral))
     talk.mix(_agree(ephemeral, asked.peer))
-    nothing = talk.seal(talk.mix_shared(NO_SHARED_KEY), b"")
+    nothing = talk.seal(talk.mix_shared(preshared), b"")
     head = struct.pack("<III", RESPONSE, ours, asked.theirs)
     receive, send = talk.end()
     return _signed(head + public + nothing, asked.peer), Keys(ours, asked.theirs, send, receive)

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from swarmpy.dataplane.wireguard.handshake import Asked, Initiation, respond
+from swarmpy.dataplane.wireguard.handshake import NO_SHARED_KEY, Asked, Initiation, respond
 from swarmpy.dataplane.wireguard.session import Session
 
 Endpoint: TypeAlias = tuple[str, int]
@@ -48,6 +48,8 @@ class Peer:
         self.endpoint = endpoint
         self.address = b""
         """The one address that is behind it, packed."""
+        self.preshared = NO_SHARED_KEY
+        """Both must have the same for a handshake to end."""
         self.outbox: list[bytes] = []
         self.received_bytes = 0
         self.sent_bytes = 0
@@ -123,7 +125,7 @@ class Peer:
         if asked.timestamp <= self._last_timestamp or now - self._was_asked_at < ASKED_AGAIN_S:
             return False
         self._last_timestamp, self._was_asked_at = asked.timestamp, now
-        message, keys = respond(asked, self._number(), X25519PrivateKey.generate())
+        message, keys = respond(asked, self._number(), X25519PrivateKey.generate(), self.preshared)
         self._forget(self._next)
         self._next = Session(keys, now, is_ours=False)
         self.outbox.append(message)
@@ -133,7 +135,7 @@ class Peer:
         """Use the keys of the handshake that this answers, if it does."""
         if self._asking is None or self._asking.ours != number:
             return False
-        keys = self._asking.finish(response)
+        keys = self._asking.finish(response, self.preshared)
         if keys is None:
             return False
         self._asking = None
@@ -176,6 +178,7 @@ class Peer:
         self._forget(self._previous)
         self._previous, self._current = self._current, session
         self.handshake_at_ns = time.time_ns()
+        self.outbox.append(session.offer())
         while self._waiting:
             self._put(session, self._waiting.popleft())
 

@@ -21,6 +21,7 @@ from tests.manager.hand_clock import HandClock
 
 VXLAN_ID = 5000
 PORT = 4000
+PRESHARED = bytes(range(32))
 ARRIVES_S = 0.5
 
 
@@ -40,7 +41,9 @@ class End:
     def container(self) -> str:
         return f"{self.machine}-c"
 
-    def install(self, other: End, *, is_encrypted: bool = True) -> Bridge | str:
+    def install(
+        self, other: End, *, is_encrypted: bool = True, preshared: bytes = PRESHARED
+    ) -> Bridge | str:
         """Make the network here, and tell this machine of the other one's container."""
         network = OverlayNetwork(
             network_id="net",
@@ -49,6 +52,7 @@ class End:
             peers={other.inner: other.address},
             is_encrypted=is_encrypted,
             keys={other.address: other.overlay.public_key} if is_encrypted else {},
+            preshared={other.overlay.public_key: preshared} if preshared else {},
         )
         asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
         return asyncio.run(self.overlay.install([network]))["net"]

@@ -19,7 +19,8 @@ def packet(sender: str, receiver: str, text: bytes = b"hello") -> bytes:
 
 
 class Pair:
-    def __init__(self) -> None:
+    def __init__(self, dropped_kind: int | None = None) -> None:
+        self._dropped_kind = dropped_kind
         self.now = 1000.0
         self.ends = (Tunnel(), Tunnel())
         self.got: tuple[list[bytes], list[bytes]] = ([], [])
@@ -47,7 +48,7 @@ class Pair:
         out = [one for peer in self.ends[number].peers.values() for one in peer.outbox]
         for peer in self.ends[number].peers.values():
             peer.outbox.clear()
-        return out
+        return [one for one in out if one[0] != self._dropped_kind]
 
     def deliver(self, number: int, *datagrams: bytes) -> None:
         """Let datagrams come to one end, and the answers to the other, until all is said."""

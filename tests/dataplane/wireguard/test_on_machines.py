@@ -55,7 +55,7 @@ def test_without_its_tunnel_nothing_leaves_and_all_is_mended(ends: tuple[End, En
     with one.listening() as frames:
         assert not other.hears(one, CANARY)
     assert not [frame for frame in frames if CANARY in frame]
-    one.install(other)
+    one.install(other, preshared=b"")  # it is remembered
     assert any(other.hears(one, CANARY) for _ in range(20))
 
 
@@ -72,3 +72,11 @@ def test_a_removed_node_is_not_heard_and_does_not_hear(ends: tuple[End, End]) ->
     one.install(one)  # it knows itself alone
     assert not one.hears(other, CANARY)
     assert not other.hears(one, CANARY)
+
+
+def test_a_node_without_the_key_of_the_swarm_is_not_heard(ends: tuple[End, End]) -> None:
+    one, other = ends
+    other.install(one, preshared=b"x" * 32)
+    assert not one.hears(other, CANARY)
+    one.install(other, preshared=b"x" * 32)
+    assert other.hears(one, CANARY)

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.replay import WIDTH
-from swarmpy.dataplane.wireguard.handshake import public_of
+from swarmpy.dataplane.wireguard.handshake import TRANSPORT_GCM, public_of
 from swarmpy.dataplane.wireguard.peer import GIVE_UP_S, REJECT_AFTER_S, REKEY_AFTER_S, WAITING_MAX
 from tests.dataplane.wireguard.pair import ADDRESSES, Pair, packet
 
@@ -176,3 +176,29 @@ def test_a_forged_answer_does_not_spoil_the_true_one() -> None:
     key = blake2s(b"mac1----" + public_of(pair.keys[0])).digest()  # anybody can make it
     pair.deliver(0, body + blake2s(body, digest_size=16, key=key).digest() + bytes(16), true)
     assert pair.got[1] == [b"hello"]
+
+
+def test_two_programs_seal_with_aes_gcm() -> None:
+    pair = opened()
+    assert [pair.say(number)[0][0] for number in (0, 1)] == [TRANSPORT_GCM] * 2
+
+
+def test_who_hears_no_offer_keeps_to_the_cipher_of_wireguard() -> None:
+    pair = Pair(dropped_kind=TRANSPORT_GCM)
+    for number in (0, 1, 0):
+        pair.talk(number)
+    assert pair.got == ([b"hello"], [b"hello"] * 2)
+
+
+def test_nothing_is_lost_while_the_two_get_the_next_preshared_key() -> None:
+    pair = opened()
+    before = numbers_of_keys(pair)
+    for end, seconds in zip(pair.ends, (REKEY_AFTER_S + 30, REJECT_AFTER_S), strict=True):
+        assert numbers_of_keys(pair) == before, "no handshake ends while they differ"
+        [peer] = end.peers.values()
+        peer.preshared = b"n" * 32
+        for _ in range(int(seconds)):
+            pair.pass_time(1)
+            pair.talk()
+            assert pair.got[1].pop() == b"hello"
+    assert numbers_of_keys(pair).isdisjoint(before)

@@ -146,7 +146,7 @@ async def test_a_node_that_gossip_calls_gone_is_down_after_one_period(
 async def test_a_node_that_speaks_is_up_whatever_gossip_says(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     gossip = await gossip_about(swarm, 0)
-    FakeNeighbours(gossip, "w1", "w1:7947").set_keys(swarm.seat.neighbours.keys)  # type: ignore[attr-defined]
+    FakeNeighbours(gossip, "w1", "w1:7947").set_keys(swarm.seat.neighbours.keys)
     gossip.kill("w1")
     for _ in range(6):
         agent.beat(swarm.seat.now_ms)
