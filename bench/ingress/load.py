@@ -52,7 +52,8 @@ CASES = (
     Case("64 KiB", path="/64k"),
     Case("10 MiB", path="/10m", connections=8),
     Case("a connection for each request", closes=True),
-    Case("128 B, TLS, keep-alive", connections=8, is_tls=True),
+    Case("128 B, TLS, keep-alive", is_tls=True),
+    Case("128 B, TLS, 8 connections", connections=8, is_tls=True),
     Case("128 B, HTTP/2", connections=16, is_tls=True, streams=10),
     Case("a round trip in a tunnel", is_tunnel=True),
 )

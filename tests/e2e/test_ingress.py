@@ -12,7 +12,9 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from pathlib import Path
+from subprocess import DEVNULL, PIPE, Popen
 
 import psutil
 import pytest
@@ -31,6 +33,8 @@ PUBLISHED = 8099
 SHOP, NODES = "shop.example", (1, 2, 3)
 WEIGHED = 1000
 REQUESTS = 20_000
+KEPT = 1000
+"""Requests of a client that keeps its connection."""
 CLIENTS = 2
 """That ask each node at once."""
 BALANCER = "127.0.0.99"
@@ -241,7 +245,22 @@ def test_a_worker_that_is_killed_refuses_nobody_and_cuts_only_whom_it_had(
         until(lambda: seen["answered"] > before + 100, 20, "they go on")
     del seen["answered"]
     assert seen.total() <= CLIENTS, seen
-    assert all("Reset" in why or "Disconnected" in why or "Incomplete" in why for why in seen), seen
+    assert all("Reset" in why or "Disconnected" in why for why in seen), seen
+
+
+@pytest.mark.parametrize("url", [f"http://{SHOP}:{HTTP}/", f"https://{SHOP}:{HTTPS}/api"])
+def test_curl_loses_no_request_to_a_worker_that_is_killed(url: str, routed: LoopbackSwarm) -> None:
+    """Untold, it asks again when a connection that it has kept ends. Source: RFC 9112, 9.3.1."""
+    argv = ["curl", "-sk", "--http1.1", "--noproxy", "*", "--connect-to", f"::{routed.address(1)}:"]
+    argv += ["-w", "%{stderr}%{http_code} %{exitcode} %{num_connects}\n", f"{url}?[1-{KEPT}]"]
+    doomed = workers(routed.pid(1))
+    with Popen(argv, stdout=DEVNULL, stderr=PIPE, text=True) as curl:
+        assert curl.stderr is not None
+        seen = Counter(islice(curl.stderr, 10))
+        for worker in doomed:
+            worker.kill()
+        seen.update(curl.stderr)
+    assert seen == {"200 0 1\n": 2, "200 0 0\n": KEPT - 2}, "all were answered, on two connections"
 
 
 @pytest.mark.timeout(400)

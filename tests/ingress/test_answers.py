@@ -10,7 +10,7 @@ import pytest
 
 from swarmpy.pb.http_pb2 import HttpMatch
 from tests.ingress.backend import Backend, Seen, backend, echo, sends
-from tests.ingress.rig import Rig, read_all, rig, table
+from tests.ingress.rig import LAST, Rig, read_all, rig, table
 
 OK = b"HTTP/1.1 200 OK\r\n"
 BIG = os.urandom(3_000_000)
@@ -198,3 +198,16 @@ def test_what_no_task_answers_names_the_request(router: Rig) -> None:
     assert shown.startswith(b"HTTP/1.1 404 Not Found\r\n")
     name = shown.partition(b"X-Request-Id: ")[2].partition(b"\r\n")[0]
     assert shown.endswith(b"404 Not Found\nrequest " + name + b"\n")
+
+
+def test_a_task_that_dies_between_a_head_and_a_short_body_costs_no_request() -> None:
+    bodies = [b"whole", b""]
+
+    def dying(_seen: Seen, sock: socket.socket) -> bool:
+        sock.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n" + bodies.pop())
+        return False
+
+    with backend({"/": dying}) as task, rig(table(task.port)) as router:
+        came = router.say(LAST)
+    assert came.count(b"200 OK") == 1
+    assert came.endswith(b"\r\n\r\nwhole")

@@ -10,6 +10,8 @@ import pytest
 
 from swarmpy.core.http.inbound import Inbound
 from swarmpy.ingress.worker.backend import Upstream
+from swarmpy.ingress.worker.client import Client
+from swarmpy.ingress.worker.listener import Door
 from tests.ingress.backend import Seen, backend, echo
 from tests.ingress.rig import LAST, PATIENCE_S, Planted, read_all, rig, table
 
@@ -57,5 +59,18 @@ def test_others_get_their_answers(monkeypatch: pytest.MonkeyPatch, pipelined: in
 def test_a_request_whose_answer_meets_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     with backend() as one, backend() as other, rig(table(one.port, other.port)) as router:
         plant(monkeypatch, Upstream, "head")
+        assert router.say(LAST).startswith(OK)
+        assert router.planted_met == 1
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # a socket that nobody has yet closes itself
+@pytest.mark.parametrize(
+    ("owner", "name"), [(Door, "welcome"), (Client, "send"), (Client, "on_deadline")]
+)
+def test_the_next_client_is_served(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> None:
+    monkeypatch.setattr("swarmpy.ingress.worker.client.IDLE_S", 0)
+    with backend() as task, rig(table(task.port)) as router:
+        plant(monkeypatch, owner, name)
+        router.say(LAST.replace(b"close", b"keep-alive"))
         assert router.say(LAST).startswith(OK)
         assert router.planted_met == 1

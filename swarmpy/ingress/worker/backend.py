@@ -15,6 +15,9 @@ from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.splice import WORTH_BYTES, Splice
 
 HEAD_MAX_BYTES: Final = 65536
+SHORT_BYTES: Final = 16384
+"""The head of such a body waits for it to begin. Many servers send the two apart: so the client
+gets one packet, and never the half of an answer that could not be asked for again."""
 CONNECT_S: Final = 3.0
 IDLE_S: Final = 60.0
 QUIET_S: Final = 3600.0
@@ -182,6 +185,9 @@ class Backend(Connection):
             return
         if answer.status == 101:
             self._begin_tunnel(asker, answer, data)
+            return
+        if answer.size == len(data) and 0 < answer.length <= SHORT_BYTES:
+            self._begun = data
             return
         self._is_reusable = answer.keeps and not self._preamble
         self._state = _BODY

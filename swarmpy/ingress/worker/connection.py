@@ -14,6 +14,8 @@ READ_BYTES: Final = 120 << 10
 """As cheap as less; from 128 KiB on every read would map fresh memory."""
 GATHERED_MAX_BYTES: Final = 16384
 """More goes at once, while the processor's caches have it."""
+_MORE: Final = int(socket.MSG_MORE)
+"""What follows at once, or the end, goes in the same packet."""
 
 
 class Connection(Handler):
@@ -105,7 +107,7 @@ class Connection(Handler):
         self.loop.senders.append(self)
         return True
 
-    def send(self) -> bool:
+    def send(self, flags: int = 0) -> bool:
         """Send now what was written; say whether all of it has gone."""
         data, self._gathered = self._gathered, b""
         if not data:
@@ -116,7 +118,7 @@ class Connection(Handler):
             self._unsent += data
             return False
         try:
-            sent = self._send(data)
+            sent = self._send(data, flags)
         except BlockingIOError:
             sent = 0
         except OSError:
@@ -168,10 +170,9 @@ class Connection(Handler):
     def finish(self) -> bool:
         """Say that nothing more comes; the other side may still send. False: when it is drained."""
         try:
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # all in one packet
-            if self.send():
+            if self.send(_MORE):
                 if self.tls is not None:
-                    self._send(self.tls.farewell())
+                    self._send(self.tls.farewell(), _MORE)
                 self._socket.shutdown(socket.SHUT_WR)
         except OSError:
             return True  # it has gone already

@@ -82,12 +82,15 @@ class Listener(Handler):
             sock.setblocking(False)
             self._door.welcome(sock, address[0].removeprefix("::ffff:"), address[1])
 
+    def on_bug(self, error: Exception) -> None:
+        """Go on with the next one who comes."""
+
     def on_deadline(self) -> None:
         self.deadline = NEVER
         self._door.router.loop.change(self, IN)
 
     def close(self) -> None:
-        self._door.router.loop.remove(self)
+        self._door.router.loop.remove(self, is_shared=True)
         self._socket.close()
 
 

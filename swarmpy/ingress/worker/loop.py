@@ -88,14 +88,15 @@ class Loop:
     def change(self, handler: Handler, events: int) -> None:
         self._epoll.modify(handler.fd, events)
 
-    def remove(self, handler: Handler) -> None:
-        """Forget a descriptor that is about to be closed.
+    def remove(self, handler: Handler, *, is_shared: bool = False) -> None:
+        """Forget a descriptor that is about to be closed; the kernel does, unless it `is_shared`.
 
         Its number may be given out again within this turn; an event that was meant for the old
         one then finds a new handler, which reads nothing and waits on.
         """
         del self._handlers[handler.fd]
-        self._epoll.unregister(handler.fd)
+        if is_shared:
+            self._epoll.unregister(handler.fd)
 
     def run(self) -> None:
         """Serve until `is_stopped`."""
@@ -124,7 +125,10 @@ class Loop:
                 except Exception as error:  # noqa: BLE001 - likewise
                     self._contain(handler, error)
         for handler in self.senders:
-            handler.send()
+            try:
+                handler.send()
+            except Exception as error:  # noqa: BLE001 - likewise
+                self._contain(handler, error)
         self.senders.clear()
 
     def close(self) -> None:
@@ -141,4 +145,7 @@ class Loop:
         now = self._last_look = self.now
         for handler in [one for one in self._handlers.values() if one.deadline <= now]:
             if self._handlers.get(handler.fd) is handler:
-                handler.on_deadline()
+                try:
+                    handler.on_deadline()
+                except Exception as error:  # noqa: BLE001 - as in `turn`
+                    self._contain(handler, error)
