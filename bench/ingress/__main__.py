@@ -95,9 +95,16 @@ def compare(peers: list[Peer], case: Case, rounds: int, seconds: int, work: Path
     cpu = {name: statistics.median(one.cpu_us for one in all_) for name, all_ in found.items()}
     errors = {name: sum(one.errors for one in all_) for name, all_ in found.items()}
     row = "".join(f"{cpu[peer.name]:9.1f}" for peer in peers)
-    ratios = ", ".join(f"{cpu[peer.name] / cpu['swarmpy']:.2f} x ours" for peer in peers[1:])
+    ratios = ", ".join(
+        f"{ratio(found[peer.name], found['swarmpy']):.2f} x ours" for peer in peers[1:]
+    )
     failed = f"; ERRORS {errors}" if any(errors.values()) else ""
     print(f"{case.name:38}{row}   {ratios}{failed}", flush=True)
+
+
+def ratio(theirs: list[Measured], own: list[Measured]) -> float:
+    """Compare within each round: a shared machine's speed changes by half between them."""
+    return statistics.median(a.cpu_us / b.cpu_us for a, b in zip(theirs, own, strict=True))
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from swarmpy.ingress.worker.splice import WORTH_BYTES, Splice
 HEAD_MAX_BYTES: Final = 65536
 SHORT_BYTES: Final = 16384
 """The head of such a body waits for it to begin. Many servers send the two apart: so the client
-gets one packet, and never the half of an answer that could not be asked for again."""
+gets one packet, and another task can still be asked when this one dies in between."""
 CONNECT_S: Final = 3.0
 IDLE_S: Final = 60.0
 QUIET_S: Final = 3600.0
