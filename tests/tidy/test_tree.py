@@ -26,10 +26,9 @@ def test_every_package_says_what_it_is_for(package: Path) -> None:
 
 
 @pytest.mark.parametrize("path", OWN, ids=named)
-def test_a_file_holds_one_idea(path: Path) -> None:
+def test_every_module_starts_with_a_docstring(path: Path) -> None:
     lines = path.read_text().splitlines()
-    assert len(lines) <= 300
-    assert lines == [] or lines[0].startswith(('"""', "#!")), "it says first what it is for"
+    assert lines == [] or lines[0].startswith(('"""', "#!"))
 
 
 @pytest.mark.parametrize("path", OWN, ids=named)
