@@ -194,21 +194,25 @@ class CreateTokenRequest(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     TTL_S_FIELD_NUMBER: _builtins.int
     USES_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     ttl_s: _builtins.float
     """0 means one hour"""
     uses: _builtins.int
     """0 means one"""
+    node: _builtins.str
+    """id, unique id prefix or hostname: the token restores this existing node"""
     def __init__(
         self,
         *,
         role: _types_pb2.NodeRole.ValueType = ...,
         ttl_s: _builtins.float = ...,
         uses: _builtins.int = ...,
+        node: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["role", b"role", "ttl_s", b"ttl_s", "uses", b"uses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "role", b"role", "ttl_s", b"ttl_s", "uses", b"uses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

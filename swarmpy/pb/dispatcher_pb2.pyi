@@ -37,6 +37,7 @@ class AgentMessage(_message.Message):
     INGRESS_FIELD_NUMBER: _builtins.int
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
     ENGINE_FIELD_NUMBER: _builtins.int
+    VOLUME_INVENTORY_FIELD_NUMBER: _builtins.int
     routes_index: _builtins.int
     """its routes are as new as the store was at this index"""
     @_builtins.property
@@ -63,6 +64,8 @@ class AgentMessage(_message.Message):
     def ingress(self) -> Global___IngressAnswer: ...
     @_builtins.property
     def engine(self) -> Global___EngineReport: ...
+    @_builtins.property
+    def volume_inventory(self) -> Global___VolumeInventory: ...
     def __init__(
         self,
         *,
@@ -78,16 +81,39 @@ class AgentMessage(_message.Message):
         ingress: Global___IngressAnswer | None = ...,
         routes_index: _builtins.int = ...,
         engine: Global___EngineReport | None = ...,
+        volume_inventory: Global___VolumeInventory | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine", "volume_inventory"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
 Global___AgentMessage: _TypeAlias = AgentMessage  # noqa: Y015
+
+@_typing.final
+class VolumeInventory(_message.Message):
+    """The swarm volumes whose data is on a node; the next one replaces it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume_ids", b"volume_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeInventory: _TypeAlias = VolumeInventory  # noqa: Y015
 
 @_typing.final
 class DiskReport(_message.Message):

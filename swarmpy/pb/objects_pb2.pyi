@@ -71,6 +71,34 @@ JOB_STATE_FAILED: JobState.ValueType  # 3
 """for good: only a new version of the service runs again"""
 Global___JobState: _TypeAlias = JobState  # noqa: Y015
 
+class _RevisionOutcome:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RevisionOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RevisionOutcome.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    REVISION_OUTCOME_UNKNOWN: _RevisionOutcome.ValueType  # 0
+    """stored by a release that did not record outcomes"""
+    REVISION_OUTCOME_IN_PROGRESS: _RevisionOutcome.ValueType  # 1
+    REVISION_OUTCOME_SUCCEEDED: _RevisionOutcome.ValueType  # 2
+    REVISION_OUTCOME_FAILED: _RevisionOutcome.ValueType  # 3
+    """a service's update was paused or rolled back, or never came up"""
+    REVISION_OUTCOME_SUPERSEDED: _RevisionOutcome.ValueType  # 4
+    """replaced by the next revision before its rollout ended"""
+
+class RevisionOutcome(_RevisionOutcome, metaclass=_RevisionOutcomeEnumTypeWrapper):
+    """How the rollout of a stack revision ended."""
+
+REVISION_OUTCOME_UNKNOWN: RevisionOutcome.ValueType  # 0
+"""stored by a release that did not record outcomes"""
+REVISION_OUTCOME_IN_PROGRESS: RevisionOutcome.ValueType  # 1
+REVISION_OUTCOME_SUCCEEDED: RevisionOutcome.ValueType  # 2
+REVISION_OUTCOME_FAILED: RevisionOutcome.ValueType  # 3
+"""a service's update was paused or rolled back, or never came up"""
+REVISION_OUTCOME_SUPERSEDED: RevisionOutcome.ValueType  # 4
+"""replaced by the next revision before its rollout ended"""
+Global___RevisionOutcome: _TypeAlias = RevisionOutcome  # noqa: Y015
+
 class _EventLevel:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -208,6 +236,7 @@ class NodeDescription(_message.Message):
     ENCRYPTION_FIELD_NUMBER: _builtins.int
     PLUGINS_FIELD_NUMBER: _builtins.int
     SUBNETS_FIELD_NUMBER: _builtins.int
+    PROTOCOLS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -232,6 +261,10 @@ class NodeDescription(_message.Message):
     def subnets(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeSubnet]:
         """no network of the swarm may overlap with them"""
 
+    @_builtins.property
+    def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
+        """empty: version 1 of every protocol"""
+
     def __init__(
         self,
         *,
@@ -246,10 +279,11 @@ class NodeDescription(_message.Message):
         encryption: _builtins.str = ...,
         plugins: _abc.Iterable[_builtins.str] | None = ...,
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
+        protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1343,6 +1377,26 @@ Global___RegistryCredential: _TypeAlias = RegistryCredential  # noqa: Y015
 class StackRevision(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ImageDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -1353,6 +1407,9 @@ class StackRevision(_message.Message):
     CONFIG_IDS_FIELD_NUMBER: _builtins.int
     SECRET_IDS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    OUTCOME_MESSAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1362,6 +1419,9 @@ class StackRevision(_message.Message):
     """counts the stack's deployments that changed something"""
     reason: _builtins.str
     """why it was deployed, for people"""
+    outcome: Global___RevisionOutcome.ValueType
+    outcome_message: _builtins.str
+    """which service failed, and how"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """its configs and secrets without what they hold"""
@@ -1372,6 +1432,10 @@ class StackRevision(_message.Message):
 
     @_builtins.property
     def secret_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """image reference -> digest that this revision ran"""
+
     def __init__(
         self,
         *,
@@ -1385,10 +1449,13 @@ class StackRevision(_message.Message):
         config_ids: _abc.Iterable[_builtins.str] | None = ...,
         secret_ids: _abc.Iterable[_builtins.str] | None = ...,
         reason: _builtins.str = ...,
+        outcome: Global___RevisionOutcome.ValueType = ...,
+        outcome_message: _builtins.str = ...,
+        image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1471,6 +1538,7 @@ class JoinToken(_message.Message):
     SECRET_HASH_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     USES_LEFT_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1480,6 +1548,8 @@ class JoinToken(_message.Message):
     """SHA-256; never returned by the control API"""
     expires_at_ms: _builtins.int
     uses_left: _builtins.int
+    node_id: _builtins.str
+    """set: the token only renews the certificate of this existing node"""
     def __init__(
         self,
         *,
@@ -1491,10 +1561,11 @@ class JoinToken(_message.Message):
         secret_hash: _builtins.bytes = ...,
         expires_at_ms: _builtins.int = ...,
         uses_left: _builtins.int = ...,
+        node_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "expires_at_ms", b"expires_at_ms", "id", b"id", "role", b"role", "secret_hash", b"secret_hash", "updated_at_ms", b"updated_at_ms", "uses_left", b"uses_left", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "expires_at_ms", b"expires_at_ms", "id", b"id", "node_id", b"node_id", "role", b"role", "secret_hash", b"secret_hash", "updated_at_ms", b"updated_at_ms", "uses_left", b"uses_left", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1573,6 +1644,7 @@ class Volume(_message.Message):
     NODE_IDS_FIELD_NUMBER: _builtins.int
     REMOVING_FIELD_NUMBER: _builtins.int
     MADE_LIKE_FIELD_NUMBER: _builtins.int
+    CANDIDATE_NODE_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1592,6 +1664,10 @@ class Volume(_message.Message):
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """nodes that have it, or may; pinned or of a slot: at most one"""
 
+    @_builtins.property
+    def candidate_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """nodes that report holding its data while it is bound to another node"""
+
     def __init__(
         self,
         *,
@@ -1606,10 +1682,11 @@ class Volume(_message.Message):
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
         removing: _builtins.bool = ...,
         made_like: _builtins.str = ...,
+        candidate_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "created_at_ms", b"created_at_ms", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1841,6 +1841,7 @@ class ClusterSpec(_message.Message):
     STRATEGY_FIELD_NUMBER: _builtins.int
     REBALANCE_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
+    NODE_CERTIFICATE_GRACE_S_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
     task_history: _builtins.int
@@ -1853,6 +1854,8 @@ class ClusterSpec(_message.Message):
     """"default", "lan" or "wan"; empty is "default" """
     strategy: _types_pb2.PlacementStrategy.ValueType
     """of services that do not say; default spread"""
+    node_certificate_grace_s: _builtins.float
+    """how long after expiry a node may renew; default 365 days"""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """CIDRs that subnets are cut from; default 10.48.0.0/12"""
@@ -1873,12 +1876,15 @@ class ClusterSpec(_message.Message):
         strategy: _types_pb2.PlacementStrategy.ValueType = ...,
         rebalance: _types_pb2.RebalancePolicy | None = ...,
         acme: Global___AcmeSettings | None = ...,
+        node_certificate_grace_s: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
+    _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__node_certificate_grace_s) -> _WhichOneofReturnType__node_certificate_grace_s | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 

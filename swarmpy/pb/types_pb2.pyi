@@ -395,6 +395,34 @@ CONTAINER_STATE_ENDED: ContainerState.ValueType  # 2
 Global___ContainerState: _TypeAlias = ContainerState  # noqa: Y015
 
 @_typing.final
+class ProtocolVersions(_message.Message):
+    """The versions of one node-to-node protocol that a node supports, both ends included."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    MIN_VERSION_FIELD_NUMBER: _builtins.int
+    MAX_VERSION_FIELD_NUMBER: _builtins.int
+    protocol: _builtins.str
+    """"raft", "dispatcher", "gossip" or "tunnel" """
+    min_version: _builtins.int
+    max_version: _builtins.int
+    def __init__(
+        self,
+        *,
+        protocol: _builtins.str = ...,
+        min_version: _builtins.int = ...,
+        max_version: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_version", b"max_version", "min_version", b"min_version", "protocol", b"protocol"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProtocolVersions: _TypeAlias = ProtocolVersions  # noqa: Y015
+
+@_typing.final
 class Platform(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
