@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import structlog
 
 from swarmpy import __version__
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
 from swarmpy.pb.objects_pb2 import NodeDescription
 from swarmpy.seams import Clock, Overlay, Runtime
@@ -76,6 +77,7 @@ class Description:
             description.hostname = self._hostname
         description.resources.generic.update(self._generic)
         description.swarmpy_version = __version__
+        description.protocols.extend(to_wire(SUPPORTED))
         description.no_overlay = self._overlay.unable
         description.encryption = self._overlay.encryption
         description.has_ingress = self._has_ingress

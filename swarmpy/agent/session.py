@@ -24,6 +24,12 @@ from swarmpy.agent.trials import Trials
 from swarmpy.agent.usage import measure
 from swarmpy.agent.volumes import Volumes
 from swarmpy.agent.worker import Worker
+from swarmpy.core.protocol_versions import (
+    SUPPORTED,
+    from_wire,
+    protocols_with_leader,
+    require_compatible,
+)
 from swarmpy.errors import NotLeader, SwarmPyError, TimedOut, Unavailable
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
@@ -119,6 +125,10 @@ class Session:
                 welcome = (await self._read()).welcome
         except TimeoutError:
             raise TimedOut(f"the manager did not answer within {WELCOME_TIMEOUT_S:g} s") from None
+        # A leader of the first release admits any node, so the agent checks too.
+        leader = from_wire(welcome.protocols)
+        protocols = protocols_with_leader(is_manager=hello.HasField("manager"))
+        require_compatible(protocols, ("this node", SUPPORTED), ("the leader", leader))
         self._parts.time.heard(welcome.now_ms)
         self.was_welcome = True
         self._node_id = welcome.node_id

@@ -20,6 +20,8 @@ from swarmpy.cli.options import InspectFlags, ListFlags
 from swarmpy.cli.plain import plain, word
 from swarmpy.cli.task_table import show_tasks
 from swarmpy.cli.token import ROLES
+from swarmpy.core.node_life import is_incompatible
+from swarmpy.core.protocol_versions import UPGRADE_REMEDY
 from swarmpy.pb.control_pb2 import NodeGossip
 from swarmpy.pb.gossip_pb2 import GossipState
 from swarmpy.pb.objects_pb2 import Node
@@ -94,6 +96,8 @@ _COLUMNS: Columns[_Row] = {
 
 def _state(node: Node) -> str:
     state = word(NodeState.DESCRIPTOR, node.status.state)
+    if is_incompatible(node):
+        return f"{state} (incompatible version)"
     if node.status.engine_silence:
         return f"{state} (engine silent)"
     return f"{state} (disk full)" if node.status.disk_pressure else state
@@ -118,6 +122,8 @@ def ls(flags: ListFlags) -> None:
         for node in sorted(answer.nodes, key=lambda node: (-node.role, node.description.hostname))
     ]
     render.listing(rows, _COLUMNS, lambda row: row.node.id, flags, _plainly)
+    for node in filter(is_incompatible, answer.nodes):
+        render.warn(f"{node.status.incompatibility}; {UPGRADE_REMEDY}")
 
 
 def _plainly(row: _Row) -> dict[str, object]:

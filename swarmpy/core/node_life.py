@@ -21,6 +21,14 @@ def is_down(node: Node | None) -> bool:
     return node is not None and node.status.state == NODE_STATE_DOWN
 
 
+def is_incompatible(node: Node) -> bool:
+    """Return whether the node is down because its protocol versions were refused.
+
+    A leader of the first release admits a node without clearing the reason, so the state counts.
+    """
+    return is_down(node) and bool(node.status.incompatibility)
+
+
 def is_drained(node: Node) -> bool:
     """It gives its tasks away: somebody asked for it, or its maintenance window is open."""
     return node.spec.availability == AVAILABILITY_DRAIN or node.in_maintenance

@@ -22,6 +22,7 @@ from contextlib import asynccontextmanager
 from enum import Enum, auto
 from typing import Any, Final, TypeAlias
 
+from swarmpy.core.protocol_versions import GOSSIP, SUPPORTED, alpn_names
 from swarmpy.errors import InvalidInput, PermissionDenied, Unavailable
 from swarmpy.gossip.udp import sockaddr
 from swarmpy.pb.gossip_pb2 import GossipFrame
@@ -30,7 +31,7 @@ from swarmpy.rpc.frames import put_frame, read_frame
 from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.security.tls_context import Papers, client_context, server_context
 
-PROTOCOL: Final = "swarmpy-gossip/1"
+[PROTOCOL] = alpn_names(GOSSIP, SUPPORTED)  # a second version needs negotiation here
 FRAME_MAX_BYTES: Final = 512 * 1024
 """200 entries with dozens of ports each."""
 FRAME_S: Final = 5.0

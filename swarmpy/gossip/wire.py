@@ -27,6 +27,7 @@ from typing import Final, TypeAlias, TypeVar
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from swarmpy.core.protocol_versions import GOSSIP, SUPPORTED
 from swarmpy.core.replay import ReplayWindow
 from swarmpy.errors import InvalidInput
 from swarmpy.gossip.rate import A_PEER, STRANGERS, Bucket, Rate
@@ -35,7 +36,7 @@ from swarmpy.pb.types_pb2 import GossipKeyRing
 K = TypeVar("K")
 V = TypeVar("V")
 
-VERSION: Final = 1
+VERSION: Final = SUPPORTED[GOSSIP].newest
 KEYS_MAX: Final = 3
 KEY_BYTES: Final = 32
 LIFE_BYTES: Final = 8

@@ -429,19 +429,25 @@ class Welcome(_message.Message):
     HEARTBEAT_S_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     NOW_MS_FIELD_NUMBER: _builtins.int
+    PROTOCOLS_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     node_id: _builtins.str
     now_ms: _builtins.int
+    @_builtins.property
+    def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
+        """the leader's; empty: version 1 of every protocol"""
+
     def __init__(
         self,
         *,
         heartbeat_s: _builtins.float = ...,
         node_id: _builtins.str = ...,
         now_ms: _builtins.int = ...,
+        protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_s", b"heartbeat_s", "node_id", b"node_id", "now_ms", b"now_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_s", b"heartbeat_s", "node_id", b"node_id", "now_ms", b"now_ms", "protocols", b"protocols"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

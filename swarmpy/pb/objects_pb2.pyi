@@ -330,6 +330,7 @@ class NodeStatus(_message.Message):
     DISK_PRESSURE_FIELD_NUMBER: _builtins.int
     ENGINE_SILENCE_FIELD_NUMBER: _builtins.int
     ENGINE_SILENT_SINCE_MS_FIELD_NUMBER: _builtins.int
+    INCOMPATIBILITY_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -342,6 +343,8 @@ class NodeStatus(_message.Message):
     engine_silence: _builtins.str
     """why its engine does not answer, as far as known; empty: it does"""
     engine_silent_since_ms: _builtins.int
+    incompatibility: _builtins.str
+    """why its protocol versions were refused; empty: they were accepted"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
     def __init__(
@@ -356,10 +359,11 @@ class NodeStatus(_message.Message):
         disk_pressure: _builtins.str = ...,
         engine_silence: _builtins.str = ...,
         engine_silent_since_ms: _builtins.int = ...,
+        incompatibility: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

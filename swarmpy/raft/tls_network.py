@@ -3,25 +3,30 @@
 The node with the greater id dials, so two nodes do not make two links. A new manager may not
 know the others yet and cannot dial; so when no link comes for a while, the other end dials
 too. Should both succeed at once, the link that the greater id dialled stays.
+
+The Raft protocol version is part of the ALPN name. A node listens for every version that it
+supports and dials with the newest first, so a link uses the highest version of both ends.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, Protocol, TypeAlias
 
 import structlog
 
+from swarmpy.core.protocol_versions import RAFT, SUPPORTED, UPGRADE_REMEDY, Supported, alpn_names
 from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.raft.peer_link import PeerLink
+from swarmpy.rpc.dial import ProtocolNotSupported
 from swarmpy.rpc.peer import Peer
 from swarmpy.seams import Clock
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-PROTOCOL: Final = "swarmpy-raft/1"
 REDIAL_S: Final = 0.5
 """Between two attempts to reach a peer. Raised: a manager that returns is found later."""
 PATIENCE_S: Final = 2.0
@@ -47,10 +52,15 @@ class TlsPeerNetwork:
     let in: a member that is new, or was away, learns from its leader who the others are.
     """
 
-    def __init__(self, node_id: str, port: ClusterPort, clock: Clock) -> None:
+    def __init__(
+        self, node_id: str, port: ClusterPort, clock: Clock, supported: Supported = SUPPORTED
+    ) -> None:
         self._node_id = node_id
         self._port = port
         self._clock = clock
+        self._protocols = alpn_names(RAFT, supported)
+        self._incompatible: set[str] = set()
+        """Peers that were logged as having no version in common."""
         self._peers: dict[str, str] | None = None
         self._open_to_others = False
         self._links: dict[str, PeerLink] = {}
@@ -70,7 +80,8 @@ class TlsPeerNetwork:
         self._on_link = on_link
 
     async def start(self) -> None:
-        self._port.register(PROTOCOL, self._serve)
+        for protocol in self._protocols:
+            self._port.register(protocol, self._serve)
 
     def set_peers(self, peers: Mapping[str, str], *, open_to_others: bool = False) -> None:
         wanted = {peer: address for peer, address in peers.items() if peer != self._node_id}
@@ -121,7 +132,7 @@ class TlsPeerNetwork:
 
     async def _dial(self, peer: str, address: str) -> None:
         try:
-            transport = await self._port.dial(address, PROTOCOL, peer)
+            transport = await self._connect(peer, address)
         except Unavailable as error:
             log.debug("raft_peer_unreachable", peer=peer, address=address, error=str(error))
             return
@@ -129,6 +140,17 @@ class TlsPeerNetwork:
             await self._live(PeerLink(peer, transport, preferred=self._node_id > peer))
         finally:
             transport.abort()
+
+    async def _connect(self, peer: str, address: str) -> asyncio.Transport:
+        """Connect with the highest version that the peer supports. Raises Unavailable."""
+        for protocol in self._protocols:
+            with contextlib.suppress(ProtocolNotSupported):
+                return await self._port.dial(address, protocol, peer)
+        error = f"manager {peer} at {address} supports none of {', '.join(self._protocols)}"
+        if peer not in self._incompatible:
+            self._incompatible.add(peer)
+            log.error("raft_peer_incompatible", peer=peer, error=error, remedy=UPGRADE_REMEDY)
+        raise Unavailable(error, remedy=UPGRADE_REMEDY)
 
     # --- links
 
@@ -151,6 +173,7 @@ class TlsPeerNetwork:
                 return
             self._end(old)
         self._links[link.peer_id] = link
+        self._incompatible.discard(link.peer_id)
         self._on_link(link.peer_id, True)
         try:
             await link.live(self._on_frames)

@@ -28,7 +28,6 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-RAFT_PROTOCOL: Final = "swarmpy-raft/1"
 JOIN_PROTOCOL: Final = "swarmpy-join/1"
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 ACCEPT_PAUSE_S: Final = 0.1

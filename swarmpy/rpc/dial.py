@@ -16,6 +16,10 @@ DIAL_TIMEOUT_S: Final = 5.0
 HANG_UP_TIMEOUT_S: Final = 1.0
 
 
+class ProtocolNotSupported(Unavailable):
+    """The TLS handshake succeeded, but the server does not offer the ALPN protocol."""
+
+
 async def open_tls(
     address: str, context: ssl.SSLContext, protocol: str, server_name: str | None
 ) -> TlsTransport:
@@ -38,7 +42,10 @@ async def open_tls(
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     if tls.selected_alpn_protocol() != protocol:
         await hang_up(transport)
-        raise _unavailable(address, f"it does not speak {protocol}")
+        raise ProtocolNotSupported(
+            f"cannot connect to {address}: it does not speak {protocol}",
+            remedy="check that this is the node's cluster port, and which release the node runs",
+        )
     return transport
 
 

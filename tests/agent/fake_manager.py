@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
@@ -65,6 +66,7 @@ class FakeManager(DispatcherServicer):
 
     def __init__(self, clock: Clock) -> None:
         self.refusal: SwarmPyError | None = None
+        self.protocols = to_wire(SUPPORTED)
         """What every new session is answered with, if anything."""
         self.acknowledges = True
         self.skew_ms = 0
@@ -139,7 +141,7 @@ class FakeManager(DispatcherServicer):
         self._outbox = asyncio.Queue()
         self.hellos.append((await anext(request_iterator)).hello)
         now_ms = int(self._clock.now() * 1000) + self.skew_ms
-        welcome = Welcome(heartbeat_s=0.5, node_id="n1", now_ms=now_ms)
+        welcome = Welcome(heartbeat_s=0.5, node_id="n1", now_ms=now_ms, protocols=self.protocols)
         await context.write(ManagerMessage(welcome=welcome))
         whole = AssignmentSet(
             version=self._version, items=[assignment(item) for item in self._held.values()]

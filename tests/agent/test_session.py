@@ -1,3 +1,4 @@
+from swarmpy.core.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
 from swarmpy.core.routing import Endpoint
 from swarmpy.errors import NotLeader
 from swarmpy.pb.dispatcher_pb2 import (
@@ -246,3 +247,13 @@ async def test_an_agent_measures_the_tasks_that_it_is_asked_about(bed: Bed) -> N
     (usage,) = report.usages
     assert (usage.task_id, usage.memory_bytes) == ("t1", 1 << 20)
     assert usage.at_ms
+
+
+@on_one_machine
+async def test_an_agent_leaves_a_leader_whose_protocol_versions_it_lacks(bed: Bed) -> None:
+    await bed.start_manager()
+    bed.manager.protocols = to_wire({**SUPPORTED, "dispatcher": VersionRange(9, 9)})
+    bed.start_agent()
+    await bed.until(lambda: len(bed.manager.hellos) >= 3)
+    assert bed.manager.heartbeats == 0
+    assert from_wire(bed.manager.hellos[0].description.protocols) == SUPPORTED

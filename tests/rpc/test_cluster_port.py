@@ -8,7 +8,7 @@ from swarmpy.errors import Unavailable, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.rpc import cluster_port
 from swarmpy.rpc.address import split_address
-from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, RAFT_PROTOCOL, ClusterPort
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.dial import hang_up, open_tls
 from swarmpy.rpc.join_client import dial_join
 from swarmpy.rpc.peer import Peer
@@ -19,6 +19,7 @@ from swarmpy.security.tls_context import join_context
 from tests.rpc.open_port import opened
 from tests.security.certificate_makers import node
 
+RAFT_PROTOCOL = "swarmpy-raft/1"
 SERVER = node("server1")
 
 

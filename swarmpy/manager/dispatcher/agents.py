@@ -8,10 +8,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import structlog
 
 from swarmpy.core.lan import ANOTHER_SUBNET, clashes
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.tell import port_name
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.manager.dispatcher.liveness import store_state
 from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.dispatcher.version_check import VersionCheck
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.lead import Lead
 from swarmpy.manager.leash import until_first_ends
@@ -39,13 +41,26 @@ class Agents:
     def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
         self._seat = seat
         self._lead = lead
+        self._versions = VersionCheck(seat)
 
     async def session(self, peer: Peer, messages: AsyncIterator[AgentMessage], send: Send) -> None:
         """Serve one agent until it goes, is removed, or this manager stops leading."""
         lead = self._lead()
-        store = self._seat.store
-        require_node(store.view, peer)
+        require_node(self._seat.store.view, peer)
         hello = await self._first(messages)
+        async with self._versions.admitted(peer, hello):
+            await self._serve(lead, peer, hello, messages, send)
+        log.info("session_ended", node=peer.node_id)
+
+    async def _serve(
+        self,
+        lead: Lead,
+        peer: Peer,
+        hello: Hello,
+        messages: AsyncIterator[AgentMessage],
+        send: Send,
+    ) -> None:
+        store = self._seat.store
         with lead.roster.opened(peer) as session:
             async with session.leash.held():
                 await self._enlist(peer, hello)
@@ -58,7 +73,6 @@ class Agents:
                     ),
                     self._listen(lead, session, messages),
                 )
-        log.info("session_ended", node=peer.node_id)
 
     async def _first(self, messages: AsyncIterator[AgentMessage]) -> Hello:
         timeout_s = self._seat.settings.hello_timeout_s
@@ -83,6 +97,7 @@ class Agents:
                 self._take(tx, node, hello.description)
                 node.status.address = hello.address
                 node.status.gossip_address = hello.gossip_address
+                node.status.incompatibility = ""
                 node.role = peer.role
                 if hello.HasField("manager") and peer.node_id in self._seat.consensus.members():
                     node.manager.CopyFrom(hello.manager)
@@ -98,6 +113,7 @@ class Agents:
                 heartbeat_s=self._seat.heartbeat_s,
                 node_id=peer.node_id,
                 now_ms=self._seat.now_ms,
+                protocols=to_wire(SUPPORTED),
             )
         )
 

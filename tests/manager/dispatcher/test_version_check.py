@@ -1,0 +1,64 @@
+"""The leader refuses a node with which the swarm has no protocol version in common."""
+
+import pytest
+
+from swarmpy.core.node_life import is_incompatible
+from swarmpy.core.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
+from swarmpy.errors import WrongState
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from tests.manager.fake_agent import FakeAgent
+from tests.manager.one_manager import hello, manager_peer, worker
+from tests.manager.stopped_clock import settle
+
+
+async def connect(swarm, peer, **versions):
+    greeting = hello(peer.node_id)
+    greeting.description.hostname = peer.node_id
+    ranges = {name: VersionRange(*ends) for name, ends in versions.items()}
+    greeting.description.protocols.extend(to_wire(ranges))
+    agent = FakeAgent(peer)
+    agent.say(hello=greeting)
+    swarm.run(agent.attend(swarm.agents, swarm.lead))
+    await settle()
+    return agent
+
+
+async def test_a_node_that_lists_no_versions_is_admitted_and_gets_the_leaders(swarm):
+    agent = await connect(swarm, worker("w1"))
+    assert from_wire(agent.last("welcome").protocols) == SUPPORTED
+
+
+@pytest.mark.parametrize("protocol", ["dispatcher", "gossip", "tunnel"])
+async def test_an_incompatible_node_is_refused_and_marked_once(swarm, protocol):
+    await connect(swarm, worker("w1"))
+    for _ in range(3):
+        agent = await connect(swarm, worker("w1"), **{protocol: (8, 9)})
+    assert isinstance(agent.error, WrongState)
+    assert f"node w1 supports {protocol} versions 8 to 9, the leader supports" in str(agent.error)
+    assert agent.heard == []
+    view = swarm.seat.store.view
+    assert is_incompatible(view.nodes.get("w1"))
+    assert [one.reason for one in view.events].count("NodeIncompatible") == 1
+
+
+async def test_raft_versions_matter_only_for_managers(swarm):
+    assert (await connect(swarm, worker("w1"), raft=(9, 9))).error is None
+    agent = await connect(swarm, manager_peer("w2"), raft=(9, 9))
+    assert "supports raft version 9" in str(agent.error)
+
+
+async def test_the_mark_is_cleared_when_the_node_is_compatible_again(swarm):
+    await connect(swarm, worker("w1"), gossip=(9, 9))
+    await connect(swarm, worker("w1"), gossip=(1, 9))
+    status = swarm.seat.store.view.nodes.get("w1").status
+    assert (status.state, status.incompatibility) == (NODE_STATE_READY, "")
+
+
+async def test_two_nodes_that_each_match_the_leader_must_also_match_each_other(swarm, monkeypatch):
+    monkeypatch.setitem(SUPPORTED, "gossip", VersionRange(1, 2))
+    old = await connect(swarm, worker("w1"), gossip=(1, 1))
+    refused = await connect(swarm, worker("w2"), gossip=(2, 2))
+    assert "node w2 supports gossip version 2, node w1 supports version 1" in str(refused.error)
+    old.hang_up()
+    await settle()
+    assert (await connect(swarm, worker("w2"), gossip=(2, 2))).error is None
