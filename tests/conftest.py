@@ -10,6 +10,7 @@ import pytest
 from hypothesis import settings
 
 import swarmpy  # noqa: F401  before any test imports gRPC, which reads its settings only then
+from tests.release.checkout import NO_HISTORY
 
 SKIPPED = 9
 """Exit status of a run that skipped what it should not."""
@@ -41,8 +42,13 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None if collection_path in files else True
 
 
+def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestReport]:
+    """Return the skipped tests, except those that need git history: no script can install that."""
+    return [one for one in reporter.stats.get("skipped", []) if NO_HISTORY not in str(one.longrepr)]
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    skipped = terminalreporter.stats.get("skipped", [])
+    skipped = _unexpected_skips(terminalreporter)
     if skipped and os.environ.get("SWARMPY_NO_SKIPS"):
         terminalreporter.write_line(
             f"SWARMPY_NO_SKIPS is set, but {len(skipped)} tests were skipped", red=True
@@ -52,5 +58,5 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
-    if os.environ.get("SWARMPY_NO_SKIPS") and reporter and reporter.stats.get("skipped"):
+    if os.environ.get("SWARMPY_NO_SKIPS") and reporter and _unexpected_skips(reporter):
         session.exitstatus = SKIPPED

@@ -34,6 +34,7 @@ class Cluster:
         check: bool = True,
         timeout_s: float = 120,
         environment: Mapping[str, str] | None = None,
+        stdin: str = "",
     ) -> Done:
         """Run the CLI on a host."""
         done = swarmpy(
@@ -45,6 +46,7 @@ class Cluster:
                 "NO_COLOR": "1",
                 **(environment or {}),
             },
+            stdin=stdin,
             timeout_s=timeout_s,
             inside=host.inside(),
         )
