@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import structlog
 
@@ -23,7 +23,7 @@ class Description:
     they give it no tasks.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         runtime: Runtime,
         clock: Clock,
@@ -32,6 +32,7 @@ class Description:
         overlay: Overlay,
         *,
         has_ingress: bool = False,
+        missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """`hostname` is what the node calls itself; empty is what the engine says. `generic` are
         the resources that no engine counts: kinds, and how many of each.
@@ -42,6 +43,7 @@ class Description:
         self._generic = generic
         self._overlay = overlay
         self._has_ingress = has_ingress
+        self._missing_addresses = missing_addresses
         self._known: NodeDescription | None = None
 
     async def first(self) -> NodeDescription:
@@ -79,6 +81,7 @@ class Description:
         description.no_overlay = self._overlay.unable
         description.encryption = self._overlay.encryption
         description.has_ingress = self._has_ingress
+        description.missing_addresses.extend(self._missing_addresses())
         description.subnets.extend(await self._overlay.subnets())
         self._known = description
         return description

@@ -237,6 +237,7 @@ class NodeDescription(_message.Message):
     PLUGINS_FIELD_NUMBER: _builtins.int
     SUBNETS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
+    MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -265,6 +266,10 @@ class NodeDescription(_message.Message):
     def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
         """empty: version 1 of every protocol"""
 
+    @_builtins.property
+    def missing_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """configured addresses that the host had and has lost"""
+
     def __init__(
         self,
         *,
@@ -280,10 +285,11 @@ class NodeDescription(_message.Message):
         plugins: _abc.Iterable[_builtins.str] | None = ...,
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
+        missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
