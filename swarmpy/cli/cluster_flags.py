@@ -41,6 +41,14 @@ class ClusterFlags:
     cert_expiry: Annotated[
         str, typer.Option(metavar="DURATION", help="How long nodes' certificates are good.")
     ] = ""
+    cert_grace: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="How long after expiry a node may renew its certificate without a token; "
+            "365d unless set, 0 disables it.",
+        ),
+    ] = ""
 
     def cluster_settings(self) -> ClusterSpec:
         """Return what is set. Raises typer.BadParameter."""
@@ -55,4 +63,6 @@ class ClusterFlags:
             settings.heartbeat_s = duration_s(self.dispatcher_heartbeat)
         if self.cert_expiry:
             settings.node_certificate_ttl_s = duration_s(self.cert_expiry)
+        if self.cert_grace:
+            settings.node_certificate_grace_s = duration_s(self.cert_grace)
         return settings

@@ -39,22 +39,34 @@ def create(
     quiet: Annotated[
         bool, typer.Option("--quiet", "-q", help="Print only the token, for scripts.")
     ] = False,
+    node: Annotated[
+        str,
+        typer.Option(
+            "--node",
+            metavar="NODE",
+            help="Restore this existing node, whose certificate has expired, with swarmpy rejoin.",
+        ),
+    ] = "",
 ) -> None:
     """Make a token and print, this once, the command that uses it."""
     if role not in ROLES:
         raise typer.BadParameter(f"{role!r} is none of {', '.join(ROLES)}")
+    if node and (role != "worker" or uses != 1):
+        raise typer.BadParameter("--node cannot be combined with --role or --uses")
     with SyncClient.connect() as client:
-        answer = client.create_token(ROLES[role], ttl_s=ttl, uses=uses)
+        answer = client.create_token(ROLES[role], ttl_s=ttl, uses=uses, node=node)
     if quiet:
         render.say(answer.secret)
+        return
+    address = next(iter(answer.join_addresses), "HOST:2377")
+    remaining = when.remaining(answer.token.expires_at_ms)
+    if node:
+        render.say(f"Restores node {answer.token.node_id}. Run it there within {remaining}:\n")
     else:
-        address = next(iter(answer.join_addresses), "HOST:2377")
         machines = "one machine" if uses == 1 else f"{uses} machines"
-        render.say(
-            f"Adds {machines} as {role} within {when.remaining(answer.token.expires_at_ms)}:\n"
-        )
-        render.say(f"    swarmpy join {address} --token {answer.secret}\n")
-        render.say(f"It is not shown again. swarmpy token revoke {answer.token.id} takes it back.")
+        render.say(f"Adds {machines} as {role} within {remaining}:\n")
+    render.say(f"    swarmpy {'rejoin' if node else 'join'} {address} --token {answer.secret}\n")
+    render.say(f"It is not shown again. swarmpy token revoke {answer.token.id} takes it back.")
 
 
 @app.command("ls")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls
+from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import (
     CreateTokenRequest,
     CreateTokenResponse,
@@ -104,10 +105,26 @@ class NodeCalls(Calls):
         *,
         ttl_s: float = 3600.0,
         uses: int = 1,
+        node: str = "",
     ) -> CreateTokenResponse:
-        """Return a new right to join; its `secret` is shown this once."""
-        request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses)
-        return await self._connection.write(lambda c: c.CreateToken, request)
+        """Return a new right to join; its `secret` is shown this once.
+
+        With `node` (id, id prefix or hostname) the token only restores that existing node,
+        through `swarmpy rejoin`. The node keeps its role, whatever `role` is.
+
+        Raises:
+            NotFound: there is no such node.
+            WrongState: the leader runs a version that does not support `node`.
+        """
+        request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses, node=node)
+        answer = await self._connection.write(lambda c: c.CreateToken, request)
+        if node and not answer.token.node_id:  # an older manager made an ordinary join token
+            await self.revoke_token(answer.token.id)
+            raise WrongState(
+                "the leader runs an older version that cannot create a token for an existing node",
+                remedy="upgrade and restart the managers, then repeat the command",
+            )
+        return answer
 
     async def tokens(self) -> list[JoinToken]:
         """Return the tokens that may still be used, without their secrets."""

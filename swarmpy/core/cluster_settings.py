@@ -16,6 +16,13 @@ from swarmpy.pb.specs_pb2 import ClusterSpec
 HEARTBEAT_MIN_S, HEARTBEAT_MAX_S = 0.5, 60.0
 HISTORY_MAX = 1000
 DAY_S = 86400.0
+CERTIFICATE_GRACE_S = 365 * DAY_S
+
+
+def certificate_grace_s(spec: ClusterSpec) -> float:
+    """Return how long after its certificate's expiry a node may renew it without a token."""
+    is_set = spec.HasField("node_certificate_grace_s")
+    return spec.node_certificate_grace_s if is_set else CERTIFICATE_GRACE_S
 
 
 def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
@@ -40,6 +47,8 @@ def check_settings(settings: ClusterSpec, faults: Faults) -> None:
     if settings.node_certificate_ttl_s:  # nodes look once an hour whether theirs is old
         least, most = DAY_S, 3650 * DAY_S
         faults.check_number("node_certificate_ttl_s", settings.node_certificate_ttl_s, least, most)
+    grace_s = settings.node_certificate_grace_s
+    faults.check_number("node_certificate_grace_s", grace_s, 0, 3650 * DAY_S)
     _check_pools(list(settings.address_pools), faults)
 
 

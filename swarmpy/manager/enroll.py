@@ -1,9 +1,12 @@
-"""Admits a node: checks its join token, makes its row, signs its certificate."""
+"""Issues certificates over the join protocol: to new nodes, and to members whose own expired."""
 
 from __future__ import annotations
 
-from swarmpy.errors import TokenRefused, WrongState
-from swarmpy.manager.events import tell_of_node
+from swarmpy.core.cluster_settings import DAY_S, certificate_grace_s
+from swarmpy.errors import PermissionDenied, TokenRefused, WrongState
+from swarmpy.manager.dispatcher.session import role_due
+from swarmpy.manager.events import name_of, tell_of_node
+from swarmpy.manager.permission import require_member
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse, QuorumMember
 from swarmpy.pb.objects_pb2 import JoinToken, Node, NodeStatus
@@ -14,6 +17,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
     NodeRole,
 )
+from swarmpy.security.possession import ProvenNode, verify_possession
 from swarmpy.security.tokens import matches
 from swarmpy.store.editor import Editor
 from swarmpy.store.view import View
@@ -29,16 +33,25 @@ class Enrollment:
         self._seat = seat
 
     async def admit(self, request: JoinRequest) -> JoinResponse:
-        """Use the token up once, and return what the new node needs.
+        """Return a certificate for a new node, or for the member whose certificate is presented.
+
+        A token is used up once. Nothing is written when the request is refused.
 
         Raises:
-            TokenRefused: unknown, expired or used up; nothing was written.
+            TokenRefused: unknown, expired, used up, or meant for another node.
+            PermissionDenied: the proof of possession is invalid, the node was removed, or the
+                grace period is over and there is no token.
             WrongState: the clocks are too far apart.
             InvalidInput: the certificate request is faulty.
             NotLeader, OutcomeUnknown: as every write.
         """
-        seat = self._seat
         self._check_clock(request)
+        if request.expired_certificate_pem:
+            return await self._renew(request)
+        return await self._add(request)
+
+    async def _add(self, request: JoinRequest) -> JoinResponse:
+        seat = self._seat
         node_id = seat.ids.new_id()
         role = usable_token(seat.store.view, request, seat.now_ms).role
         certificate_pem = sign(seat, request.csr_pem, node_id, role)
@@ -51,6 +64,39 @@ class Enrollment:
             tell_of_node(seat, tx, node, "NodeJoined", f"with token {token.id}")
 
         await seat.write(decide)
+        return self._response(node_id, role, certificate_pem)
+
+    async def _renew(self, request: JoinRequest) -> JoinResponse:
+        seat = self._seat
+        view = await seat.read()
+        proven = verify_possession(
+            view.cluster.ca_certificate_pem,
+            request.expired_certificate_pem,
+            request.csr_pem,
+            request.csr_signature,
+        )
+
+        def decide(tx: Editor) -> JoinResponse:
+            node = require_member(tx.view, proven.node_id)
+            if request.token_id:
+                token = usable_token(tx.view, request, seat.now_ms, node.id)
+                with tx.join_tokens.edit(token.id) as used:
+                    used.uses_left -= 1
+                how = f"with token {token.id}"
+            else:
+                _check_grace(tx.view, node, proven, seat.clock.now())
+                how = "with its previous key"
+            role = role_due(node)
+            certificate_pem = sign(seat, request.csr_pem, node.id, role)
+            tell_of_node(seat, tx, node, "NodeRejoined", f"renewed its certificate {how}")
+            return self._response(node.id, role, certificate_pem)
+
+        return await seat.write(decide)
+
+    def _response(
+        self, node_id: str, role: NodeRole.ValueType, certificate_pem: bytes
+    ) -> JoinResponse:
+        seat = self._seat
         return JoinResponse(
             node_id=node_id,
             cluster_id=seat.store.view.cluster.id,
@@ -79,9 +125,21 @@ class Enrollment:
         ]
 
 
-def usable_token(view: View, request: JoinRequest, now_ms: int) -> JoinToken:
+def _check_grace(view: View, node: Node, proven: ProvenNode, now_s: float) -> None:
+    late_s, grace_s = now_s - proven.expires_at_s, certificate_grace_s(view.cluster.spec)
+    if late_s > grace_s:
+        raise PermissionDenied(
+            f"the certificate of node {name_of(node)} expired {late_s / DAY_S:.1f} days ago, "
+            f"and the grace period for renewing it is {grace_s / DAY_S:g} days",
+            remedy=f"on a manager: swarmpy token create --node {node.id}; then run the "
+            "swarmpy rejoin command that it prints on this node",
+        )
+
+
+def usable_token(view: View, request: JoinRequest, now_ms: int, node_id: str = "") -> JoinToken:
     """Return the token that a request shows. Raises TokenRefused.
 
+    `node_id` is the member that wants to rejoin, or empty for a new node.
     Only who knows the secret learns what is wrong with a token.
     """
     token = view.join_tokens.find(request.token_id)
@@ -93,6 +151,16 @@ def usable_token(view: View, request: JoinRequest, now_ms: int) -> JoinToken:
         raise TokenRefused(f"this join token expired {late} ago", remedy=REMEDY)
     if not token.uses_left:
         raise TokenRefused("this join token is used up", remedy=REMEDY)
+    if token.node_id and token.node_id != node_id:
+        raise TokenRefused(
+            f"this token only restores the existing node {token.node_id}",
+            remedy="use it with swarmpy rejoin on that node",
+        )
+    if node_id and not token.node_id:
+        raise TokenRefused(
+            "this token adds a new node and cannot restore an existing one",
+            remedy=f"on a manager: swarmpy token create --node {node_id}",
+        )
     return token
 
 

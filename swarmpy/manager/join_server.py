@@ -1,9 +1,12 @@
-"""Answers nodes that have no certificate yet, on the cluster port ("swarmpy-join/1").
+"""Answers nodes that have no valid certificate, on the cluster port ("swarmpy-join/1").
 
 joiner                          manager
   <── JoinOffer (CA certificate)    the joiner compares it with its token's digest,
   ──> JoinRequest (token, CSR)      and only then shows its secret
   <── JoinResponse                  a certificate, or why not
+
+A member whose certificate has expired sends that certificate and a proof of possession instead
+of a token, or together with a token that was created for it.
 """
 
 from __future__ import annotations
@@ -105,11 +108,14 @@ class JoinServer:
         return JoinOffer(ca_certificate_pem=self._seat.store.view.cluster.ca_certificate_pem)
 
     async def _answer(self, host: str, request: JoinRequest) -> JoinResponse:
+        # Renewals guess no secret, and daemons repeat them: they must not lock out `rejoin`.
+        is_limited = bool(request.token_id) or not request.expired_certificate_pem
         try:
-            self._failed.check(host)
+            if is_limited:
+                self._failed.check(host)
             response = await self._admit(request)
         except SwarmPyError as error:
-            if not isinstance(error, Unavailable):
+            if is_limited and not isinstance(error, Unavailable):
                 self._failed.note(host)
             log.warning("join_refused", host=host, token=request.token_id, error=str(error))
             return JoinResponse(

@@ -47,10 +47,15 @@ def require_node(view: View, peer: Peer) -> Node:
     """
     if not peer.node_id:
         raise PermissionDenied("this call is for nodes, and the caller shows no certificate")
-    node = view.nodes.find(peer.node_id)
+    return require_member(view, peer.node_id)
+
+
+def require_member(view: View, node_id: str) -> Node:
+    """Return the row of a node. Raises PermissionDenied if it was removed from the swarm."""
+    node = view.nodes.find(node_id)
     if node is None:
         raise PermissionDenied(
-            f"node {peer.node_id} does not belong to this swarm any more",
+            f"node {node_id} does not belong to this swarm any more",
             remedy="on that node: swarmpy leave, then swarmpy join with a new token",
         )
     return node

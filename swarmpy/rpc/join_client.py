@@ -23,6 +23,7 @@ from swarmpy.errors import (
     PermissionDenied,
     TokenRefused,
     Unavailable,
+    WrongState,
     error_classes,
 )
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse
@@ -30,10 +31,12 @@ from swarmpy.rpc.cluster_port import JOIN_PROTOCOL
 from swarmpy.rpc.dial import hang_up, open_tls
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.rpc.stream_pair import streams_of
-from swarmpy.security.certificates import read_certificate
+from swarmpy.security.certificates import digest_of, new_key_and_csr, read_certificate
+from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.possession import sign_request
 from swarmpy.security.tls import verify_offer
 from swarmpy.security.tls_context import join_context
-from swarmpy.security.tokens import Token, parse
+from swarmpy.security.tokens import parse
 
 JOIN_TIMEOUT_S: Final = 30.0
 """A manager that has to reach the leader, and commit, takes a second or two."""
@@ -53,11 +56,59 @@ async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> Jo
         Unavailable: nobody answers in time, or there is no leader now.
     """
     token = parse(token_text)
+    request = JoinRequest(
+        token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
+    )
+    return await _exchange(address, token.ca_digest, request)
+
+
+async def rejoin(
+    address: str, identity: NodeIdentity, now_ms: int, token_text: str = ""
+) -> tuple[NodeIdentity, JoinResponse]:
+    """Get an existing node a new key and certificate by proving possession of its current key.
+
+    The current certificate may have expired. Past the swarm's grace period this takes a token
+    that was created for this node.
+
+    Raises:
+        PermissionDenied: the node was removed, or the grace period is over.
+        WrongState: the leader's version cannot renew, or the clocks are too far apart.
+        TokenRefused, InvalidInput, Unavailable: as `join`.
+    """
+    key_pem, csr_pem = new_key_and_csr()
+    ca_digest = digest_of(identity.ca_certificate_pem)
+    request = JoinRequest(
+        csr_pem=csr_pem,
+        now_ms=now_ms,
+        expired_certificate_pem=identity.certificate_pem,
+        csr_signature=sign_request(identity.key_pem, csr_pem),
+    )
+    if token_text:
+        token = parse(token_text)
+        if token.ca_digest != ca_digest:
+            raise TokenRefused(
+                "this token is for another swarm than this node's",
+                remedy=f"on a manager of its swarm: swarmpy token create --node {identity.node_id}",
+            )
+        request.token_id, request.secret = token.token_id, token.secret
+    response = await _exchange(address, ca_digest, request)
+    if response.node_id != identity.node_id:  # an older leader took the request for a join
+        raise WrongState(
+            f"the leader runs an older version and registered a new node, {response.node_id}, "
+            "instead of restoring this one; this node is unchanged",
+            remedy=f"swarmpy node rm --force {response.node_id}, upgrade the managers, and "
+            "repeat with a new token",
+        )
+    renewed = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
+    return renewed, response
+
+
+async def _exchange(address: str, ca_digest: str, request: JoinRequest) -> JoinResponse:
     try:
         async with asyncio.timeout(JOIN_TIMEOUT_S):
             reader, writer, leaf_der = await dial_join(address)
             try:
-                return await _converse(reader, writer, leaf_der, token, csr_pem, now_ms)
+                return await _converse(reader, writer, leaf_der, ca_digest, request)
             finally:
                 await hang_up(writer)
     except TimeoutError as error:
@@ -83,21 +134,26 @@ async def _converse(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     leaf_der: bytes,
-    token: Token,
-    csr_pem: bytes,
-    now_ms: int,
+    ca_digest: str,
+    request: JoinRequest,
 ) -> JoinResponse:
     offer = await read_frame(reader, JoinOffer)
-    verify_offer(offer.ca_certificate_pem, token.ca_digest, leaf_der, now_ms / 1000)
-    request = JoinRequest(
-        token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
-    )
+    if not request.token_id and digest_of(offer.ca_certificate_pem) != ca_digest:
+        raise Unavailable(
+            "a manager of another swarm answers at this address", remedy="check the address"
+        )
+    verify_offer(offer.ca_certificate_pem, ca_digest, leaf_der, request.now_ms / 1000)
     await write_frame(writer, request)
     response = await read_frame(reader, JoinResponse)
     if response.error:
         raised = error_classes().get(response.error_class, TokenRefused)
+        if raised is TokenRefused and not request.token_id:  # it ignored the proof
+            raise WrongState(
+                "the leader runs an older version that cannot renew expired certificates",
+                remedy="upgrade and restart the managers; this node then recovers by itself",
+            )
         raise raised(response.error, remedy=response.remedy)
-    _check_issued(response.certificate_pem, csr_pem, offer.ca_certificate_pem)
+    _check_issued(response.certificate_pem, request.csr_pem, offer.ca_certificate_pem)
     response.ca_certificate_pem = offer.ca_certificate_pem
     return response
 

@@ -59,6 +59,11 @@ class NodeIdentity:
         """When the certificate ends, in seconds since the Unix epoch."""
         return read_certificate(self.certificate_pem).not_valid_after_utc.timestamp()
 
+    def is_valid_at(self, now_s: float) -> bool:
+        """Return whether `now_s` lies within the certificate's validity period."""
+        valid_from_s = read_certificate(self.certificate_pem).not_valid_before_utc.timestamp()
+        return valid_from_s <= now_s <= self.expires_at_s
+
     @property
     def pem(self) -> bytes:
         """The key, its certificate and the authority's, as a file holds them."""

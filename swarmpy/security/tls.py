@@ -54,5 +54,6 @@ def _check_dates(leaf: x509.Certificate, now_s: float) -> None:
         raise InvalidInput(
             f"the manager's certificate is valid from {leaf.not_valid_before_utc:%F %T} to "
             f"{leaf.not_valid_after_utc:%F %T} UTC, and here it is {now:%F %T}",
-            remedy="set this machine's clock (timedatectl set-ntp true) and try again",
+            remedy="set this machine's clock (timedatectl set-ntp true) and try again; if the "
+            "clock is right, upgrade and restart that manager, which renews its certificate",
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.errors import InvalidInput
+from swarmpy.manager.api.find import find_node
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
     CreateTokenRequest,
@@ -30,7 +31,13 @@ class Tokens:
         """Make a token; its secret is in the answer and nowhere else."""
         seat = self._seat
         ttl_s, uses = request.ttl_s or TTL_S, request.uses or 1
-        if request.role not in {NODE_ROLE_WORKER, NODE_ROLE_MANAGER}:
+        role, node_id = request.role, ""
+        if request.node:
+            node = find_node(await seat.read(), request.node)
+            role, node_id = node.spec.role, node.id
+            if uses != 1:
+                raise InvalidInput(f"uses: is {uses}, expected 1 for a token that restores a node")
+        if role not in {NODE_ROLE_WORKER, NODE_ROLE_MANAGER}:
             raise InvalidInput("role: is missing, expected worker or manager")
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
@@ -39,7 +46,8 @@ class Tokens:
         secret = seat.rng.randbytes(SECRET_BYTES)
         token = JoinToken(
             id=seat.ids.new_id(),
-            role=request.role,
+            role=role,
+            node_id=node_id,
             secret_hash=hash_secret(secret),
             expires_at_ms=seat.now_ms + int(ttl_s * 1000),
             uses_left=uses,
@@ -52,7 +60,7 @@ class Tokens:
         here_first = sorted(seat.managers(), key=lambda node: node.id != seat.node_id)
         return CreateTokenResponse(
             token=_shown(seat.store.view.join_tokens.get(token.id)),
-            secret=mint(request.role, seat.authority().digest, token.id, secret),
+            secret=mint(role, seat.authority().digest, token.id, secret),
             join_addresses=[node.manager.raft_address for node in here_first],
         )
 
