@@ -42,6 +42,10 @@ def name_of(node_id: str, nodes: Mapping[str, Node]) -> str:
 def faults_of(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
     """Yield what is wrong with one way."""
     way = f"{name_of(probe.from_id, nodes)} → {name_of(probe.to_id, nodes)}"
+    ends = [node_id for node_id in (probe.from_id, probe.to_id) if node_id in nodes]
+    if any(nodes[end].description.missing_addresses for end in ends):
+        yield from (fault for end in ends for fault in address_faults(nodes[end]))
+        return
     if lack := _lacks(probe):
         yield LinkFault(f"{way}: {lack}", GOSSIP_REMEDY)
     for port in probe.ports:
@@ -51,6 +55,15 @@ def faults_of(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault
         yield LinkFault(
             f"{way}: packets of at most {probe.mtu_bytes} bytes arrive",
             f"let the way carry {MTU_LEAST_BYTES} bytes or more",
+        )
+
+
+def address_faults(node: Node) -> Iterator[LinkFault]:
+    """Yield the addresses that a node's host has lost. They explain its other faults."""
+    for address in node.description.missing_addresses:
+        yield LinkFault(
+            f"{node.description.hostname or node.id}: its host no longer has the address {address}",
+            "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS",
         )
 
 
@@ -79,7 +92,8 @@ def by_remedy(faults: Iterable[LinkFault]) -> dict[str, list[str]]:
     """Return remedy -> what it mends, in the order of first mention."""
     grouped: dict[str, list[str]] = {}
     for fault in faults:
-        grouped.setdefault(fault.remedy, []).append(fault.what)
+        if fault.what not in grouped.setdefault(fault.remedy, []):
+            grouped[fault.remedy].append(fault.what)
     return grouped
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmpy.cli.link_faults import LinkFault, name_of
+from swarmpy.cli.link_faults import LinkFault, address_faults, name_of
 from swarmpy.core.links import NO_ANSWER, REFUSED
 from swarmpy.core.trials import NAMES, PUBLISHED, VIRTUAL
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
@@ -34,6 +34,10 @@ def is_own(probe: NodeProbe) -> bool:
 
 def own_faults(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
     """Yield what is wrong on one node."""
+    node = nodes.get(probe.from_id)
+    if node is not None and node.description.missing_addresses:
+        yield from address_faults(node)
+        return
     for port in probe.ports:
         if not port.HasField("stream_s"):
             host = port.address.rpartition(":")[0]
