@@ -26,6 +26,7 @@ from swarmpy.agent.pull_reports import PullReports
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.routes import Routes
 from swarmpy.agent.session import Parts, Session
+from swarmpy.agent.session_state import SessionState
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.task_runner import Bench
 from swarmpy.agent.trials import Trials
@@ -109,6 +110,10 @@ class Agent:
     """None: nor is tried then what its containers and clients meet."""
     published_address: str = ""
     """The one that published ports answer on; empty: every one of the machine."""
+    missing_addresses: Callable[[], Sequence[str]] = tuple
+    """Returns the configured addresses that the host has lost."""
+    session_state: SessionState = field(default_factory=SessionState)
+    """Kept up to date by `run`."""
 
     async def run(self) -> None:
         """Run tasks, keep routes, and keep a session with whoever leads."""
@@ -153,6 +158,7 @@ class Agent:
                 self.generic_resources,
                 self.overlay,
                 has_ingress=self.ingress is not None,
+                missing_addresses=self.missing_addresses,
             ),
             runtime=self.runtime,
             neighbours=self.neighbours,
@@ -251,7 +257,8 @@ class Agent:
         channel = self.transport.channel(address)
         session = Session(DispatcherStub(channel), parts)
         try:
-            await session.run(hello)
+            with self.session_state.tracking(session, address):
+                await session.run(hello)
         except NotLeader as error:
             return error.leader, session.was_welcome
         except SwarmPyError as error:

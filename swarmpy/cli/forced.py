@@ -10,18 +10,21 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY
 
 
-def go_on_alone(settings: Settings, *, foreground: bool) -> None:
+def go_on_alone(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
     """Make the manager in `settings.state_dir` the only one, and start it. A daemon that runs and
-    is locked is stopped first; any other one is left alone.
+    is locked is stopped first; any other one is left alone. A non-empty `advertise_address`
+    replaces the stored one.
 
     Raises:
         WrongState: its daemon runs, or it is no manager.
         PermissionDenied, InvalidInput: the key that was given is another one.
     """
-    from swarmpy.daemon import at_rest, bootstrap, rescue  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon import at_rest, bootstrap, recovery, rescue  # noqa: PLC0415  keeps --help fast
+    from swarmpy.daemon.addresses import AddressChange  # noqa: PLC0415
     from swarmpy.daemon.claim import claimed  # noqa: PLC0415
 
     settings = bootstrap.settings_here(settings)
+    changed = AddressChange(advertise_address).applied_to(settings)
     is_locked = _is_locked(settings)
     if not is_locked:
         with claimed(settings.state_dir):
@@ -34,6 +37,8 @@ def go_on_alone(settings: Settings, *, foreground: bool) -> None:
     render.say(f"✔ this manager is the only one now; given up: {', '.join(lost) or 'nobody'}")
     if lost:
         render.say("Should one of them come back: swarmpy leave --force on it, then join anew.")
+    if changed != settings:
+        recovery.reconfigure(settings, changed, [])
     if foreground:
         bootstrap.run_foreground(settings)
         return

@@ -44,7 +44,7 @@ def init(flags: InitFlags) -> None:
 
     settings = flags.settings()
     if flags.force_new_cluster:
-        forced.go_on_alone(settings, foreground=flags.foreground)
+        forced.go_on_alone(settings, flags.advertise_addr, foreground=flags.foreground)
         return
     wish = flags.key_wish()
     prepared = bootstrap.prepare_first(

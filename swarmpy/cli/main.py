@@ -16,7 +16,8 @@ from swarmpy.errors import SwarmPyError
 COMMANDS = {
     "init": "Start a swarm on this machine.",
     "join": "Add this machine to a swarm.",
-    "start": "Start this machine's node again, after a boot without systemd.",
+    "start": "Start this machine's node and wait until it is ready; change its address.",
+    "rejoin": "Restore this machine's node after its certificate has expired.",
     "leave": "Take this machine out of its swarm.",
     "unlock": "Open this machine's locked node.",
     "unlock-key": "Show the key that opens locked managers, or make a new one.",

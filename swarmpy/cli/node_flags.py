@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.arguments import counts
+from swarmpy.cli.arguments import counts, duration_s
 from swarmpy.cli.asked import ask_new_passphrase
 from swarmpy.client.address import API_PORT
 from swarmpy.core.names.book import DOMAIN
@@ -26,6 +26,16 @@ from swarmpy.daemon.settings import (
 
 StateDirOption = Annotated[
     Path | None, typer.Option(help="Where the node keeps its state.", show_default=False)
+]
+ReadyTimeoutOption = Annotated[
+    float | None,
+    typer.Option(
+        parser=duration_s,
+        metavar="DURATION",
+        help="How long to wait for the node to be ready; 30s unless set. If it is set, only a "
+        "ready node exits with 0.",
+        show_default=False,
+    ),
 ]
 
 

@@ -1,4 +1,4 @@
-"""Speaks with the daemon of this machine about itself: is it locked, and here is the key."""
+"""Speaks with the daemon of this machine about itself: its readiness and its lock."""
 
 from __future__ import annotations
 
@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, TypeVar
 
 from swarmpy.client.dialing import dial_local, reachable
 from swarmpy.errors import TimedOut, Unavailable, WrongState
-from swarmpy.pb.local_pb2 import GetLockRequest, LockKind, UnlockRequest
+from swarmpy.pb.local_pb2 import (
+    GetLockRequest,
+    GetStatusRequest,
+    GetStatusResponse,
+    LockKind,
+    UnlockRequest,
+)
 from swarmpy.pb.local_pb2_grpc import LocalStub
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 
@@ -33,6 +39,18 @@ class LocalClient:
     def lock(self) -> LockKind.ValueType:
         """Return what the node waits for. Raises DaemonUnreachable."""
         return asyncio.run(self._lock())
+
+    def status(self, timeout_s: float = CALL_TIMEOUT_S) -> GetStatusResponse | None:
+        """Return whether the node is ready and why not; None from a daemon too old to report it.
+
+        Raises:
+            Unavailable, TimedOut: the daemon does not answer.
+        """
+        request = GetStatusRequest()
+        try:
+            return asyncio.run(self._call(lambda stub: stub.GetStatus(request, timeout=timeout_s)))
+        except WrongState:  # UNIMPLEMENTED
+            return None
 
     def unlock(self, typed: str) -> None:
         """Open it.

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from swarmpy.core.validate import validate_cluster_settings
 from swarmpy.daemon import systemd
+from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.data_key_file import KeyFiles
 from swarmpy.daemon.farewell import Farewell
@@ -66,7 +67,7 @@ def prepare_first(
         EngineUnavailable: it shall use a Docker Engine, and none answers.
         InvalidInput: the node's key cannot be kept where it was wished; a setting is wrong.
     """
-    settings = settings.checked()
+    settings = with_local_addresses(settings.checked())
     told = told or ClusterSpec()
     validate_cluster_settings(told)
     _source(settings, wish, "anybody")  # what cannot be granted leaves nothing behind
@@ -98,7 +99,7 @@ def prepare_joining(
         InvalidInput: the node's key cannot be kept where it was wished.
         TokenRefused, Unavailable, InvalidInput: as `swarmpy.rpc.join_client.join`.
     """
-    settings = settings.checked()
+    settings = with_local_addresses(settings.checked())
     _source(settings, wish, "anybody")  # what cannot be granted must cost no token
     disk = LocalDisk()
     check_place(settings, disk)
@@ -108,9 +109,7 @@ def prepare_joining(
         identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
         source = _source(settings, wish, identity.node_id)
         made = new_keys(settings, disk, identity, source, undo)
-        KnownManagers(disk, settings.state_dir).replace(
-            response.api_addresses, {one.node_id: one.raft_address for one in response.members}
-        )
+        KnownManagers(disk, settings.state_dir).joined(address, response)
         identity.save(disk, settings.state_dir)
         save(settings, disk)
     return Prepared(settings, made.to_keep)

@@ -11,9 +11,13 @@ from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon import systemd
+from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
+from swarmpy.daemon.conditions import Reason
 from swarmpy.daemon.data_plane import choose, written_by
 from swarmpy.daemon.overlay import encryption, needs_overlays, why_unable
+from swarmpy.daemon.readiness import wait_until_ready
+from swarmpy.daemon.renewal import validity_problem
 from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.overlay.isolation import isolation_fault
 from swarmpy.errors import SwarmPyError
@@ -33,6 +37,8 @@ NAMES_REMEDY = (
     "Until then containers find services only by the engine's names: docs/names.md"
 )
 EXPIRES_SOON_S = 7 * 86400.0
+SETTLE_S = 5.0
+"""How long to wait for a node that has just started, or is in an election."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,8 +154,39 @@ def _node(settings: Settings) -> Iterator[Finding]:
         yield from _ports(settings)
         yield Finding("node", ok=True, what="in no swarm yet; swarmpy init or swarmpy join")
         return
-    yield _daemon(settings)
+    settings = load(settings.state_dir, LocalDisk())
+    daemon = _daemon(settings)
+    yield daemon
+    yield from _addresses(settings)
+    readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
     yield _certificate(settings)
+    yield from readiness
+
+
+def _addresses(settings: Settings) -> Iterator[Finding]:
+    conditions = list(address_conditions(settings))
+    for one in conditions:
+        yield Finding("address", ok=False, what=one.message, remedy=one.remedy)
+    if not conditions:
+        address = settings.advertise_address
+        nat = "is not on this host, which is right only behind NAT"
+        where = "is on this host" if is_on_host(address) else nat
+        yield Finding("address", ok=True, what=f"{address} {where}")
+
+
+def _readiness(settings: Settings) -> Iterator[Finding]:
+    """Yield the conditions that the daemon reports, except those that `_addresses` covers."""
+    status = wait_until_ready(settings, SETTLE_S)
+    if status is None:
+        what = "unknown: the daemon runs an older version that does not report it"
+        yield Finding("ready", ok=True, what=what)
+    elif status.ready:
+        yield Finding("ready", ok=True, what="connected to the leader")
+    else:
+        for one in status.conditions:
+            if one.reason != Reason.ADDRESS_CHANGED:
+                what = f"{one.reason}: {one.message}"
+                yield Finding("ready", ok=False, what=what, remedy=one.remedy)
 
 
 def _ports(settings: Settings) -> Iterator[Finding]:
@@ -192,6 +229,13 @@ def _certificate(settings: Settings) -> Finding:
         return Finding("certificate", ok=False, what=error.message, remedy=error.remedy)
     if identity is None:
         return Finding("certificate", ok=False, what="is missing", remedy="join again")
+    if not identity.is_valid_at(time.time()):
+        return Finding(
+            "certificate",
+            ok=False,
+            what=validity_problem(identity, time.time()),
+            remedy="check the clock; swarmpy start renews the certificate or reports why it cannot",
+        )
     left_s = identity.expires_at_s - time.time()
     return Finding(
         "certificate",

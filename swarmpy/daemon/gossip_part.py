@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import structlog
 
@@ -58,6 +58,11 @@ class GossipPart:
     @property
     def neighbours(self) -> Neighbours:
         return self._neighbours
+
+    @property
+    def removed_node_ids(self) -> Sequence[str]:
+        """The removed nodes as last heard from a manager, also before the last restart."""
+        return self._known.access.removed_node_ids
 
     def heard(self, access: GossipAccess) -> None:
         """Use what a manager has told, and remember it."""

@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from swarmpy.daemon.settings import CLUSTER_PORT
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
+from swarmpy.rpc.address import join_address
 from swarmpy.seams import Disk, GossipPicture
+
+JOINED_THROUGH = ""
+"""Stands for the node id of the manager that this node joined through, which it is not told."""
 
 
 class KnownManagers:
@@ -30,6 +35,25 @@ class KnownManagers:
     def members(self) -> dict[str, str]:
         """Return node id -> Raft address, as of the time this node joined."""
         return {one.node_id: one.raft_address for one in self._read().members}
+
+    def hosts(self) -> list[str]:
+        """Return the managers' IP addresses, in the order of `api_addresses`."""
+        return list(dict.fromkeys(map(host_of, self.api_addresses())))
+
+    def cluster_addresses(self, own_port: int) -> list[str]:
+        """Return where the managers may serve the join protocol.
+
+        Agents are only told API addresses. So the ports are those seen when this node joined;
+        without any, this node's own cluster port and the default one.
+        """
+        seen = [int(address.rpartition(":")[2]) for address in self.members().values()]
+        ports = dict.fromkeys(seen or [own_port, CLUSTER_PORT])
+        return [join_address(host, port) for port in ports for host in self.hosts()]
+
+    def joined(self, address: str, response: JoinResponse) -> None:
+        """Remember the managers in the answer to a join through the cluster port at `address`."""
+        members = {one.node_id: one.raft_address for one in response.members}
+        self.replace(response.api_addresses, {**members, JOINED_THROUGH: address})
 
     def replace(self, api_addresses: Sequence[str], members: Mapping[str, str]) -> None:
         record = JoinResponse(
@@ -66,3 +90,8 @@ class KnownManagers:
             return JoinResponse.FromString(self._disk.read(self._path))
         except FileNotFoundError:
             return JoinResponse()
+
+
+def host_of(address: str) -> str:
+    """Return the host of "host:port"; an IPv6 host may be written without brackets."""
+    return address.rpartition(":")[0].strip("[]")

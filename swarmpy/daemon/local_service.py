@@ -1,4 +1,4 @@
-"""Says on the node's own socket whether it is locked, and hears the key that opens it."""
+"""Serves the node's readiness and lock state on its own socket, and accepts the unlock key."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ from typing import Any, Protocol
 
 import grpc
 
+from swarmpy.daemon.status import NodeStatus
 from swarmpy.errors import PermissionDenied, WrongState
 from swarmpy.pb.local_pb2 import (
     LOCK_KIND_NONE,
     GetLockRequest,
     GetLockResponse,
+    GetStatusRequest,
+    GetStatusResponse,
     LockKind,
     UnlockRequest,
     UnlockResponse,
@@ -38,8 +41,15 @@ class NotLocked:
 
 
 class _Service(LocalServicer):
-    def __init__(self, lock: Lock) -> None:
+    def __init__(self, lock: Lock, status: NodeStatus) -> None:
         self._lock = lock
+        self._status = status
+
+    async def GetStatus(  # noqa: N802  gRPC names it
+        self, request: GetStatusRequest, context: grpc.aio.ServicerContext[Any, Any]
+    ) -> GetStatusResponse:
+        del request, context
+        return await self._status.get()
 
     async def GetLock(  # noqa: N802  gRPC names it
         self, request: GetLockRequest, context: grpc.aio.ServicerContext[Any, Any]
@@ -56,6 +66,6 @@ class _Service(LocalServicer):
         return UnlockResponse()
 
 
-def serve_lock(server: grpc.aio.Server, lock: Lock) -> None:
+def serve_lock(server: grpc.aio.Server, lock: Lock, status: NodeStatus) -> None:
     """Serve service Local; for the server on the socket file only."""
-    add_LocalServicer_to_server(_Service(lock), server)
+    add_LocalServicer_to_server(_Service(lock, status), server)

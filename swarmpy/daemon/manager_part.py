@@ -4,31 +4,37 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import grpc
 import structlog
 
 from swarmpy.core.gossip_keys import KEY_BYTES
+from swarmpy.daemon.conditions import Reason, condition
 from swarmpy.daemon.consensus_thread import ConsensusThread, StoreAtHome
 from swarmpy.daemon.data_key_file import RaftKeys
 from swarmpy.daemon.first import Founding
-from swarmpy.daemon.gossip_part import tell_of_managers
+from swarmpy.daemon.gossip_part import GossipPart, tell_of_managers
 from swarmpy.daemon.key_duty import KeyDuty
-from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.known_managers import KnownManagers, host_of
 from swarmpy.daemon.kubernetes_port import serve_kubernetes
 from swarmpy.daemon.local_service import NotLocked, serve_lock
+from swarmpy.daemon.raft_port import RaftPort
+from swarmpy.daemon.self_signing import sign_from_log
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.side_loop import SideLoop
+from swarmpy.daemon.status import NodeStatus
 from swarmpy.dataplane.overlay.lan import read_subnets
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.raft.node import RaftNode
+from swarmpy.raft.offline import Offline
 from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
@@ -36,7 +42,7 @@ from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
-from swarmpy.seams import Clock, Disk, Neighbours
+from swarmpy.seams import Clock, Disk
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import Seal
 from swarmpy.store.store import Store
@@ -47,6 +53,7 @@ log = structlog.get_logger()
 STOP_GRACE_S = 1.0
 HAND_OVER_S = 2.0
 RETRY_S = 0.5
+ADDRESS_CHECK_S = 2.0
 CALL_TIMEOUT_S = 10.0
 
 
@@ -63,7 +70,8 @@ class ManagerPart:
         known: KnownManagers,
         keys: RaftKeys,
         seal: Seal,
-        neighbours: Neighbours,
+        gossip: GossipPart,
+        status: NodeStatus,
     ) -> None:
         self._settings = settings
         self._disk = disk
@@ -73,7 +81,10 @@ class ManagerPart:
         self._known = known
         self._keys = keys
         self._seal = seal
-        self._neighbours = neighbours
+        self._neighbours = gossip.neighbours
+        self._node_status = status
+        self._removed_ids = frozenset(gossip.removed_node_ids)
+        """Replaced as a whole, because Raft's thread reads it."""
         self._node_id = identity().node_id
         rng = random.SystemRandom()
         ids = IdSource(rng)
@@ -81,7 +92,8 @@ class ManagerPart:
         self._store = Store(clock, ids)
         self._side = SideLoop("raft")
         self._sealing = Sealing(identity().cluster_id, keys.keys, rng)
-        self._network = TlsPeerNetwork(self._node_id, self._port, clock)
+        raft_port = RaftPort(self._port, lambda: self._removed_ids, self._other_hosts)
+        self._network = TlsPeerNetwork(self._node_id, raft_port, clock)
         self._node = RaftNode(
             self._node_id,
             StoreAtHome(self._store, self._side),
@@ -101,12 +113,17 @@ class ManagerPart:
             clock=clock,
             ids=ids,
             rng=rng,
-            neighbours=neighbours,
+            neighbours=self._neighbours,
             at_home=self._side.run_at_home,
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
         )
+
+    async def sign_locally(self, identity: NodeIdentity) -> NodeIdentity:
+        """Return a new identity signed with the stored CA key. Raises as `sign_from_log`."""
+        offline = Offline(self._disk, self._settings.raft_dir, self._clock, self._sealing)
+        return await asyncio.to_thread(sign_from_log, offline, identity, self._clock.now())
 
     async def run(self) -> None:
         """Be a manager until cancelled; the lead is handed over first, when there is one."""
@@ -126,18 +143,52 @@ class ManagerPart:
             await self._side.run(self._node.start(first))
             api = join_address(settings.listen_address, settings.api_port)
             server = await self._transport.serve(api, self._manager.register)
-            local = await serve_local(settings.socket_path, self._register_local)
-            try:
-                await self._run_parts(founding)
-            finally:
-                await local.stop(STOP_GRACE_S)
-                await server.stop(STOP_GRACE_S)
+            with self._node_status.including(self._conditions):
+                local = await serve_local(settings.socket_path, self._register_local)
+                try:
+                    await self._run_parts(founding)
+                finally:
+                    await local.stop(STOP_GRACE_S)
+                    await server.stop(STOP_GRACE_S)
         finally:
             await self._side.run(self._node.close())
 
     def _register_local(self, server: grpc.aio.Server) -> None:
         self._manager.register(server)
-        serve_lock(server, NotLocked())
+        serve_lock(server, NotLocked(), self._node_status)
+
+    def _conditions(self) -> Iterator[NodeCondition]:
+        members, address = self._raft.members(), self._settings.raft_address
+        if self._node_id not in members:
+            yield condition(
+                Reason.NOT_IN_QUORUM,
+                "this manager has not been added to the Raft quorum yet",
+                f"check that there is a leader, and that it can reach {address}",
+            )
+        elif self._raft.leadership.leader_id is None:
+            error = NoLeader.counted(len(self._raft.reachable()), len(members))
+            yield condition(
+                Reason.NO_LEADER,
+                error.message,
+                "start the other managers, and unlock them if autolock is on; if their addresses "
+                "have changed: swarmpy start --manager ADDRESS",
+            )
+        elif self._has_moved():
+            yield condition(
+                Reason.NOT_IN_QUORUM,
+                f"the Raft quorum still lists this manager at {members[self._node_id]}",
+                "check that this node can reach the leader's API port",
+            )
+
+    def _other_hosts(self) -> list[str]:
+        """Return the managers' hosts that the Raft membership does not list."""
+        listed = {self._settings.advertise_address, *map(host_of, self._raft.members().values())}
+        return [host for host in self._known.hosts() if host not in listed]
+
+    async def _follow_removals(self) -> None:
+        async for _ in self._store.watch(("clusters",)):
+            for cluster in self._store.view.clusters:
+                self._removed_ids = self._removed_ids.union(cluster.removed_node_ids)
 
     async def _run_parts(self, founding: Founding | None) -> None:
         async with TaskGroup() as group:
@@ -148,6 +199,7 @@ class ManagerPart:
             duty = KeyDuty(self._store, self._keys, self._sealing, self._clock)
             group.create_task(duty.run(), name="keys")
             group.create_task(self._enter(founding), name="enter")
+            group.create_task(self._follow_removals(), name="removals")
             telling = tell_of_managers(self._neighbours, self._raft, self._settings.api_address)
             group.create_task(telling, name="gossip")
             kubernetes = serve_kubernetes(self._settings, self._identity, self._clock)
@@ -174,12 +226,19 @@ class ManagerPart:
     # Entering the swarm
 
     async def _enter(self, founding: Founding | None) -> None:
-        """Found the swarm, or ask to become a member; nothing is left to do after a restart."""
+        """Found the swarm or become a member, then keep this member's address up to date."""
         if founding is not None:
             await self._found(founding)
         while self._node_id not in self._raft.members():
             await self._ask_to_join()
             await self._clock.sleep(RETRY_S)
+        while True:
+            if self._has_moved() and self._raft.leadership.leader_id is not None:
+                await self._ask_to_join()
+            await self._clock.sleep(RETRY_S if self._has_moved() else ADDRESS_CHECK_S)
+
+    def _has_moved(self) -> bool:
+        return self._raft.members().get(self._node_id) not in {None, self._settings.raft_address}
 
     async def _found(self, founding: Founding) -> None:
         async for leadership in self._raft.watch_leadership():
@@ -204,10 +263,16 @@ class ManagerPart:
         Founding.forget(self._disk, self._settings.state_dir)
 
     async def _ask_to_join(self) -> None:
-        """Ask every known manager once; only the leader says yes."""
-        for address in self._known.api_addresses():
-            if address == self._settings.api_address:
+        """Ask the leader to list this manager at its address; try each known manager once.
+
+        This manager is asked first: it leads, or may know the leader's current address.
+        """
+        untried, tried = [self._settings.api_address, *self._known.api_addresses()], {""}
+        while untried:
+            address = untried.pop(0)
+            if address in tried:
                 continue
+            tried.add(address)
             channel: grpc.aio.Channel = self._transport.channel(address)
             try:
                 with errors_from_the_wire():
@@ -215,6 +280,8 @@ class ManagerPart:
                     request = JoinQuorumRequest(manager=self._status())
                     await stub.JoinQuorum(request, timeout=CALL_TIMEOUT_S)
                     return
+            except NotLeader as error:
+                untried.insert(0, error.leader)
             except SwarmPyError as error:
                 log.info("quorum_not_joined_yet", manager=address, error=str(error))
             finally:

@@ -11,6 +11,7 @@ import grpc
 import structlog
 
 from swarmpy.agent.agent import Agent
+from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.data_key_file import KeyFiles, RaftKeys, opener
 from swarmpy.daemon.data_plane import open_data_plane
@@ -18,35 +19,33 @@ from swarmpy.daemon.engine import make_runtime
 from swarmpy.daemon.gossip_part import GossipPart
 from swarmpy.daemon.ingress import make_ingress
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.local_service import NotLocked, serve_lock
 from swarmpy.daemon.locked_part import LockedPart
 from swarmpy.daemon.metrics_port import serve_metrics
 from swarmpy.daemon.names_thread import NamesThread
 from swarmpy.daemon.overlay import make_overlay
+from swarmpy.daemon.refusal import refuse_control
+from swarmpy.daemon.renewal import Renewal
 from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.status import NodeStatus
 from swarmpy.daemon.worker_part import WorkerPart
 from swarmpy.dataplane.asking import ContainersAsking
 from swarmpy.dataplane.dns import DnsServer
-from swarmpy.errors import PermissionDenied, StorageCorrupt, SwarmPyError, WrongState
-from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest, RenewCertificateResponse
-from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.disk import LocalDisk
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
-from swarmpy.rpc.grpc_transport import GrpcTransport
+from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.ways import MachineWays
-from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import Seal
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-RENEW_LEFT_S = 30 * 86400.0
-"""A certificate with less time than this is renewed."""
-RENEW_CHECK_S = 3600.0
-CALL_TIMEOUT_S = 10.0
+ADDRESS_WAIT_S = 1.0
+STOP_GRACE_S = 0.5
 
 
 class Node:
@@ -61,9 +60,18 @@ class Node:
             raise WrongState(
                 f"{settings.state_dir} holds no certificate", remedy="swarmpy init or swarmpy join"
             )
-        self._identity = identity
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
+        self._renewal = Renewal(
+            identity,
+            settings,
+            self._disk,
+            self._clock,
+            self._known,
+            self._manager_addresses,
+            self._on_new_certificate,
+        )
+        self._status = NodeStatus(self._clock, [self._renewal.conditions])
         self._role_changed = asyncio.Event()
         self._gossip: GossipPart | None = None
         """Since the node's keys are open."""
@@ -75,7 +83,20 @@ class Node:
             random.SystemRandom(),
         )
 
+    @property
+    def _identity(self) -> NodeIdentity:
+        return self._renewal.identity
+
     async def run(self) -> None:
+        addresses = await asyncio.to_thread(AddressWatch, self._settings, self._disk, self._clock)
+        with self._status.including(addresses.conditions):
+            async with TaskGroup() as group:
+                group.create_task(addresses.run(), name="addresses")
+                group.create_task(self._status.run(), name="status")
+                group.create_task(self._renewal.run(), name="renewal")
+                await self._run_parts(addresses)
+
+    async def _run_parts(self, addresses: AddressWatch) -> None:
         settings, rng, node_id = self._settings, random.SystemRandom(), self._identity.node_id
         self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
         node_key, seal = await self._open_node()
@@ -118,7 +139,9 @@ class Node:
             ways=MachineWays(),
             asking=ContainersAsking(),
             published_address=settings.published_on,
+            missing_addresses=addresses.missing,
         )
+        self._status.watch_agent(agent.session_state, runtime)
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as parts:
@@ -127,7 +150,6 @@ class Node:
                 parts.create_task(agent.run(), name="agent")
                 parts.create_task(gossip.run(), name="gossip")
                 parts.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
-                parts.create_task(self._renew(), name="renewal")
                 parts.create_task(self._play_roles(node_key, seal, gossip), name="role")
         finally:
             await runtime.close()
@@ -156,10 +178,13 @@ class Node:
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
         """Get the certificate of another role, and play it."""
-        if role == self._identity.role:
-            return
-        await self._get_certificate()
-        if role == self._identity.role:
+        if role != self._identity.role:
+            await self._renewal.renew()
+
+    def _on_new_certificate(self, previous: NodeIdentity) -> None:
+        if self._gossip is not None:
+            self._gossip.papers_changed()
+        if previous.role != self._identity.role:
             log.info("role_changed", role=self._role_name())
             self._role_changed.set()
 
@@ -191,7 +216,9 @@ class Node:
         key = await asyncio.to_thread(source.find)
         if key is not None:
             return open_with(key)
-        return await LockedPart(self._settings.socket_path, source.lock_kind, open_typed).run()
+        return await LockedPart(
+            self._settings.socket_path, source.lock_kind, open_typed, self._status
+        ).run()
 
     async def _open_raft(self, node_key: bytes) -> RaftKeys:
         """Return the keys of the log; while autolock is on, wait for who knows the unlock key.
@@ -211,7 +238,10 @@ class Node:
         if not ring.label.is_autolocked:
             return files.open_raft(node_key, ring, node_key)
         return await LockedPart(
-            self._settings.socket_path, LOCK_KIND_UNLOCK_KEY, opener(files, node_key, ring)
+            self._settings.socket_path,
+            LOCK_KIND_UNLOCK_KEY,
+            opener(files, node_key, ring),
+            self._status,
         ).run()
 
     # Roles
@@ -235,7 +265,8 @@ class Node:
         from swarmpy.daemon.manager_part import ManagerPart  # noqa: PLC0415  workers do without
 
         keys = await self._open_raft(node_key)
-        await ManagerPart(
+        await self._wait_for_listen_address()
+        manager = ManagerPart(
             self._settings,
             lambda: self._identity,
             self._transport,
@@ -244,57 +275,47 @@ class Node:
             self._known,
             keys,
             seal,
-            gossip.neighbours,
-        ).run()
+            gossip,
+            self._status,
+        )
+        self._renewal.sign_locally = manager.sign_locally
+        try:
+            await self._renewal.renew_locally()
+            await manager.run()
+        finally:
+            self._renewal.sign_locally = None
+
+    async def _wait_for_listen_address(self) -> None:
+        """Serve only the local socket while the manager's ports cannot be bound."""
+        address = self._settings.listen_address
+        if is_on_host(address):
+            return
+
+        def refusal() -> WrongState:
+            return WrongState(
+                f"this manager cannot listen on {address}, which is no longer on this host",
+                remedy="restore the address, or change it: swarmpy doctor shows the command",
+            )
+
+        def register(server: grpc.aio.Server) -> None:
+            refuse_control(server, refusal)
+            serve_lock(server, NotLocked(), self._status)
+
+        local = await serve_local(self._settings.socket_path, register)
+        try:
+            while not is_on_host(address):
+                await self._clock.sleep(ADDRESS_WAIT_S)
+        finally:
+            await local.stop(STOP_GRACE_S)
 
     def _worker_part(self) -> WorkerPart:
         # A log of an earlier time as a manager must not vote again.
         shutil.rmtree(self._settings.raft_dir, ignore_errors=True)
         self._key_files.forget_raft()
-        return WorkerPart(self._settings.socket_path, self._known)
+        return WorkerPart(self._settings.socket_path, self._known, self._status)
 
     def _is_manager(self) -> bool:
         return self._identity.role == NODE_ROLE_MANAGER
 
     def _role_name(self) -> str:
         return "manager" if self._is_manager() else "worker"
-
-    # Certificates
-
-    async def _renew(self) -> None:
-        """Renew the certificate long before it ends; keep trying when nobody answers."""
-        while True:
-            if self._identity.expires_at_s - self._clock.now() < RENEW_LEFT_S:
-                try:
-                    await self._get_certificate()
-                except SwarmPyError as error:
-                    log.warning("certificate_not_renewed", error=str(error))
-            await self._clock.sleep(RENEW_CHECK_S)
-
-    async def _get_certificate(self) -> None:
-        """Ask the managers for a certificate of the role that the swarm wants of this node.
-
-        Raises:
-            SwarmPyError: what the last manager that was asked said.
-        """
-        key_pem, csr_pem = new_key_and_csr()
-        response = await self._ask_managers(RenewCertificateRequest(csr_pem=csr_pem))
-        identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
-        identity.save(self._disk, self._settings.state_dir)
-        self._identity = identity
-        if self._gossip is not None:
-            self._gossip.papers_changed()
-
-    async def _ask_managers(self, request: RenewCertificateRequest) -> RenewCertificateResponse:
-        refusal: SwarmPyError = WrongState("no manager is known", remedy="join again")
-        for address in self._manager_addresses():
-            channel: grpc.aio.Channel = self._transport.channel(address)
-            try:
-                with errors_from_the_wire():
-                    stub = DispatcherStub(channel)
-                    return await stub.RenewCertificate(request, timeout=CALL_TIMEOUT_S)
-            except SwarmPyError as error:
-                refusal = error
-            finally:
-                await channel.close(None)
-        raise refusal

@@ -12,6 +12,7 @@ import asyncio
 import random
 from collections.abc import Iterable
 
+from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.at_rest import ManagerAtRest, new_store
 from swarmpy.daemon.bootstrap import Prepared
 from swarmpy.daemon.claim import claimed
@@ -77,7 +78,7 @@ def prepare_restored(
     Raises:
         WrongState, EngineUnavailable, InvalidInput: as `bootstrap.prepare_first`.
     """
-    settings = settings.checked()
+    settings = with_local_addresses(settings.checked())
     chosen(wish, "anybody", settings.state_dir)  # what cannot be granted leaves nothing behind
     disk = LocalDisk()
     check_place(settings, disk)

@@ -99,6 +99,8 @@ class Settings:
     """What full names of services end with. The same on every node."""
     socket_path: Path = Path("/run/swarmpy/swarmpy.sock")
     """`socket_path_of(state_dir)`, unless somebody wants it elsewhere."""
+    local_addresses: list[str] | None = None
+    """Which of the addresses above were seen on this host; None if that was never recorded."""
 
     @property
     def published_on(self) -> str:

@@ -51,6 +51,12 @@ def install(settings: Settings) -> None:
     _systemctl("enable", "--now", UNIT.name)
 
 
+def stop() -> None:
+    """Stop the daemon and keep its unit."""
+    if UNIT.exists():
+        _systemctl("stop", UNIT.name)
+
+
 def remove() -> None:
     """Stop the daemon for good."""
     if UNIT.exists():

@@ -10,6 +10,7 @@ import grpc
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.local_service import NotLocked, serve_lock
 from swarmpy.daemon.refusal import refuse_control
+from swarmpy.daemon.status import NodeStatus
 from swarmpy.errors import WrongState
 from swarmpy.rpc.grpc_transport import serve_local
 
@@ -19,9 +20,10 @@ STOP_GRACE_S = 0.5
 class WorkerPart:
     """Serves the local socket; every call of the control API is refused with the way to go."""
 
-    def __init__(self, socket_path: Path, known: KnownManagers) -> None:
+    def __init__(self, socket_path: Path, known: KnownManagers, status: NodeStatus) -> None:
         self._socket_path = socket_path
         self._known = known
+        self._status = status
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -33,7 +35,7 @@ class WorkerPart:
 
     def _register(self, server: grpc.aio.Server) -> None:
         refuse_control(server, self._refusal)
-        serve_lock(server, NotLocked())
+        serve_lock(server, NotLocked(), self._status)
 
     def _refusal(self) -> WrongState:
         managers = ", ".join(address.rpartition(":")[0] for address in self._known.api_addresses())

@@ -44,6 +44,11 @@ class LocalStub:
                 request_serializer=swarmpy_dot_pb_dot_local__pb2.UnlockRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_local__pb2.UnlockResponse.FromString,
                 _registered_method=True)
+        self.GetStatus = channel.unary_unary(
+                '/swarmpy.v1.Local/GetStatus',
+                request_serializer=swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.FromString,
+                _registered_method=True)
 
 
 class LocalServicer:
@@ -61,6 +66,12 @@ class LocalServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetStatus(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -73,6 +84,11 @@ def add_LocalServicer_to_server(servicer, server):
                     servicer.Unlock,
                     request_deserializer=swarmpy_dot_pb_dot_local__pb2.UnlockRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_local__pb2.UnlockResponse.SerializeToString,
+            ),
+            'GetStatus': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetStatus,
+                    request_deserializer=swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -129,6 +145,33 @@ class Local:
             '/swarmpy.v1.Local/Unlock',
             swarmpy_dot_pb_dot_local__pb2.UnlockRequest.SerializeToString,
             swarmpy_dot_pb_dot_local__pb2.UnlockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetStatus(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Local/GetStatus',
+            swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.SerializeToString,
+            swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -33,12 +33,14 @@ class LocalStub:
     def __new__(cls, channel: _aio.Channel) -> LocalAsyncStub: ...
     GetLock: _grpc.UnaryUnaryMultiCallable[_local_pb2.GetLockRequest, _local_pb2.GetLockResponse]
     Unlock: _grpc.UnaryUnaryMultiCallable[_local_pb2.UnlockRequest, _local_pb2.UnlockResponse]
+    GetStatus: _grpc.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]
 
 @_typing.type_check_only
 class LocalAsyncStub(LocalStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetLock: _aio.UnaryUnaryMultiCallable[_local_pb2.GetLockRequest, _local_pb2.GetLockResponse]  # type: ignore[assignment]
     Unlock: _aio.UnaryUnaryMultiCallable[_local_pb2.UnlockRequest, _local_pb2.UnlockResponse]  # type: ignore[assignment]
+    GetStatus: _aio.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]  # type: ignore[assignment]
 
 class LocalServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -54,5 +56,12 @@ class LocalServicer(metaclass=_abc_1.ABCMeta):
         request: _local_pb2.UnlockRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_local_pb2.UnlockResponse, _abc.Awaitable[_local_pb2.UnlockResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def GetStatus(
+        self,
+        request: _local_pb2.GetStatusRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_local_pb2.GetStatusResponse, _abc.Awaitable[_local_pb2.GetStatusResponse]]: ...
 
 def add_LocalServicer_to_server(servicer: LocalServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

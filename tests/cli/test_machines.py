@@ -9,12 +9,14 @@ import pytest
 from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
+from swarmpy.client.local import LocalClient
 from swarmpy.core.schedule.taint import shown
 from swarmpy.daemon import bootstrap, dev
 from swarmpy.daemon.doctor import Finding
 from swarmpy.daemon.key_choice import NO_WISH
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import TokenRefused
+from swarmpy.pb.local_pb2 import GetStatusResponse
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ClusterSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import (
@@ -95,7 +97,10 @@ def test_init_refuses_settings_that_cannot_work(asked: Asked, flags: list[str]) 
     assert not asked
 
 
-def test_a_node_starts_again_as_it_was(asked: Asked, tmp_path: Path) -> None:
+def test_a_node_starts_again_as_it_was(
+    asked: Asked, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(LocalClient, "status", lambda _: GetStatusResponse(ready=True))
     nobody = invoke("start", "--state-dir", str(tmp_path))
     assert (nobody.exit_code, asked) == (1, [])
     assert "swarmpy init" in nobody.stderr

@@ -60,6 +60,19 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
     return subnets_of(addresses, routes)
 
 
+def read_interface_networks() -> list[IPv4Network | IPv6Network]:
+    """Return the subnets that this machine's interfaces are directly attached to. Blocks."""
+    if sys.platform != "linux":
+        return []
+    try:
+        with IPRoute() as netlink:
+            cidrs = [f"{_own(one)}/{one['prefixlen']}" for one in netlink.get_addr()]
+    except (NetlinkError, OSError) as error:
+        log.warning("subnets_not_read", error=str(error))
+        return []
+    return [ip_network(cidr, strict=False) for cidr in cidrs]
+
+
 def _own(message: Any) -> str:
     """Return an interface's address: what IPv4 calls its address is the other end's, if any."""
     return str(message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS"))

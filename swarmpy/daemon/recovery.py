@@ -1,0 +1,114 @@
+"""Changes the state directory of an existing node: new addresses, or a new certificate.
+
+The node id, its keys, the Raft log and the volumes are never touched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import time
+from collections.abc import Iterator, Sequence
+
+from swarmpy.daemon import bootstrap, systemd
+from swarmpy.daemon.claim import claimed
+from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.settings import Settings, save
+from swarmpy.errors import InvalidInput, StorageFull, WrongState
+from swarmpy.raft.disk import LocalDisk
+from swarmpy.rpc import join_client
+from swarmpy.rpc.address import join_address, split_address
+from swarmpy.rpc.grpc_transport import answers
+from swarmpy.security.node_identity import NodeIdentity
+
+
+def is_running(settings: Settings) -> bool:
+    """Return whether the daemon runs, whoever started it."""
+    return answers(settings.socket_path) or bootstrap.running_pid(settings.state_dir) is not None
+
+
+def stop_daemon(settings: Settings) -> None:
+    """Stop a daemon that systemd or the supervisor runs, for a restart. Containers keep running.
+
+    Raises:
+        TimedOut, WrongState: it does not stop.
+    """
+    if systemd.runs():
+        systemd.stop()
+    else:
+        bootstrap.stop(settings)
+
+
+def with_port(address: str, default_port: int) -> str:
+    """Return "host:port" for a HOST[:PORT] argument. Raises InvalidInput."""
+    with contextlib.suppress(ValueError):
+        return join_address(str(ipaddress.ip_address(address.strip("[]"))), default_port)
+    if ":" not in address:
+        address = f"{address}:{default_port}"
+    host, port = split_address(address)
+    if not port:
+        raise InvalidInput(f"{address}: the port must be 1 to 65535", remedy="correct the port")
+    return join_address(host, port)
+
+
+def reconfigure(before: Settings, after: Settings, managers: Sequence[str]) -> None:
+    """Store new settings of a stopped node, and API addresses at which to look for managers.
+
+    Raises:
+        WrongState: the daemon runs; nothing has changed.
+        StorageFull: the state directory cannot be written.
+    """
+    disk = LocalDisk()
+    with claimed(before.state_dir), _writing(before):
+        known = KnownManagers(disk, before.state_dir)
+        moved = {before.api_address: after.api_address}
+        addresses = [*managers, *(moved.get(one, one) for one in known.api_addresses())]
+        known.heard(list(dict.fromkeys(addresses)))
+        save(after, disk)
+
+
+def has_valid_certificate(settings: Settings) -> bool:
+    return _identity_of(settings).is_valid_at(time.time())
+
+
+def _identity_of(settings: Settings) -> NodeIdentity:
+    """Return the node's identity. Raises WrongState or StorageCorrupt if it has none."""
+    identity = NodeIdentity.load(LocalDisk(), settings.state_dir)
+    if identity is None:
+        raise WrongState(
+            f"{settings.state_dir} holds no certificate",
+            remedy="swarmpy leave --force, then join again with a new token",
+        )
+    return identity
+
+
+def rejoin(settings: Settings, address: str, token: str) -> NodeIdentity:
+    """`swarmpy rejoin`: store a new certificate from the manager at `address`, and return it.
+
+    A running daemon whose certificate is invalid picks up the new one by itself.
+
+    Raises:
+        SwarmPyError: as `join_client.rejoin`; nothing has changed.
+        StorageFull: the state directory cannot be written.
+    """
+    now_ms = int(time.time() * 1000)
+    renewed, response = asyncio.run(
+        join_client.rejoin(address, _identity_of(settings), now_ms, token)
+    )
+    disk = LocalDisk()
+    with _writing(settings):
+        KnownManagers(disk, settings.state_dir).joined(address, response)
+        renewed.save(disk, settings.state_dir)
+    return renewed
+
+
+@contextlib.contextmanager
+def _writing(settings: Settings) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StorageFull(
+            f"cannot write {settings.state_dir}: {error.strerror}",
+            remedy="free some space there, or run as root; then repeat the command",
+        ) from error

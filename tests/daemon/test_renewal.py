@@ -1,0 +1,117 @@
+"""A certificate that becomes invalid while the daemon runs is replaced over the join protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+import pytest
+
+from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.raft_port import RaftPort
+from swarmpy.daemon.renewal import Renewal
+from swarmpy.daemon.settings import Settings
+from swarmpy.errors import WrongState
+from swarmpy.manager.join_server import JoinServer
+from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.raft.disk import LocalDisk
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, RAFT_PROTOCOL, ClusterPort
+from swarmpy.rpc.dial import hang_up
+from swarmpy.rpc.join_client import rejoin
+from swarmpy.rpc.stream_pair import streams_of
+from swarmpy.rpc.streams import on_streams
+from swarmpy.security.certificates import Authority, new_key_and_csr
+from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.tokens import mint
+from tests.manager.stopped_clock import EPOCH_S
+from tests.manager.test_join import NoTransport
+from tests.manager.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
+
+LONG_LIVED = Authority.create("c1", EPOCH_S)
+
+
+@contextlib.asynccontextmanager
+async def listening(port):
+    address = port.bind("127.0.0.1:0")
+    running = asyncio.create_task(port.run())
+    try:
+        yield address
+    finally:
+        running.cancel()
+        await asyncio.wait([running])
+        port.close()
+
+
+def join_port(server, valid_for_days=10):
+    identity = expired("m1", days=-valid_for_days, role=NODE_ROLE_MANAGER)
+    port = ClusterPort(lambda: identity)
+    port.register(JOIN_PROTOCOL, on_streams(server.handle), needs_certificate=False)
+    return port
+
+
+async def test_a_certificate_that_expires_while_the_daemon_runs_is_renewed(tmp_path):
+    seat, disk, changed = await swarm_with_workers(), LocalDisk(), asyncio.Event()
+    known, identity = KnownManagers(disk, tmp_path), expired(days=-40)
+    settings = Settings(tmp_path, "127.0.0.1")
+    renewal = Renewal(identity, settings, disk, seat.clock, known, list, lambda _: changed.set())
+    async with listening(join_port(JoinServer(seat, NoTransport()), 80)) as address:
+        known.joined(address, JoinResponse(api_addresses=["127.0.0.1:1"]))
+        running = asyncio.create_task(renewal.run())
+        await seat.clock.advance(10)
+        assert not list(renewal.conditions())
+        await seat.clock.oversleep(50 * DAY_S)
+        await asyncio.wait_for(changed.wait(), 30)
+        running.cancel()
+    assert renewal.identity.node_id == "w1"
+    assert renewal.identity.is_valid_at(seat.clock.now())
+    assert NodeIdentity.load(disk, tmp_path) == renewal.identity
+
+
+class OlderJoinServer(JoinServer):
+    """Ignores the fields for renewal, as the first release does."""
+
+    async def _admit(self, request: JoinRequest) -> JoinResponse:
+        request.ClearField("expired_certificate_pem")
+        return await super()._admit(request)
+
+
+@pytest.mark.parametrize("with_token", [False, True])
+async def test_an_older_leader_is_recognized(with_token):
+    seat = await swarm_with_workers()
+    token = ""
+    if with_token:
+        made = await token_for(seat)
+        token = mint(made.role, made.ca_digest, made.token_id, made.secret)
+    async with listening(join_port(OlderJoinServer(seat, NoTransport()))) as address:
+        with pytest.raises(WrongState, match="older version"):
+            await rejoin(address, expired(), seat.now_ms, token)
+
+
+def manager(node_id):
+    key_pem, csr_pem = new_key_and_csr()
+    certificate_pem = LONG_LIVED.sign(
+        csr_pem,
+        node_id=node_id,
+        role=NODE_ROLE_MANAGER,
+        cluster_id="c1",
+        ttl_s=7000 * DAY_S,
+        now_s=EPOCH_S,
+    )
+    identity = NodeIdentity.read(certificate_pem, key_pem, LONG_LIVED.ca_certificate_pem)
+    return ClusterPort(lambda: identity)
+
+
+@pytest.mark.parametrize(("caller", "answer"), [("m2", b"linked"), ("removed", b"")])
+async def test_raft_finds_a_moved_peer_and_refuses_a_removed_one(caller, answer):
+    async def greet(transport, _peer):
+        transport.write(b"linked")
+
+    port = manager("m1")
+    RaftPort(port, lambda: {"removed"}, list).register(RAFT_PROTOCOL, greet)
+    async with listening(port) as address:
+        recorded = address.replace("127.0.0.1", "127.0.0.2")
+        dialler = RaftPort(manager(caller), set, lambda: ["127.0.0.1"])
+        reader, writer = streams_of(await dialler.dial(recorded, RAFT_PROTOCOL, "m1"))
+        assert await reader.read() == answer
+        await hang_up(writer)
