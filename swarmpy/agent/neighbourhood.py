@@ -65,6 +65,7 @@ class Neighbourhood:
             members = (one.member for one in picture.members.values())
             self._overlays.share(preshared_keys(self._neighbours.keys, members))
             self._hearing.hear(picture)
+            self._worker.take_live_nodes(picture.members.keys() - _away(picture))
 
 
 class Hearing:

@@ -63,6 +63,12 @@ class PodHand:
         self._on_answer = on_answer
         self._jobs: dict[str, asyncio.Task[None]] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
+        self._starting: set[str] = set()
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether a container is being started or restarted."""
+        return bool(self._starting)
 
     def begin(self, step: PodStep, group: TaskGroup) -> None:
         """Do it beside everything else."""
@@ -70,6 +76,8 @@ class PodHand:
         assert key not in self._jobs, "one thing at a time"
         pod = self._sight.seen.pod
         self._sight.note(pod=replace(pod, busy=pod.busy | {key}))
+        if isinstance(step, Start | Restart):
+            self._starting.add(key)
         self._jobs[key] = group.create_task(self._work(key, step))
 
     def watch_all(self, group: TaskGroup) -> None:
@@ -101,6 +109,7 @@ class PodHand:
             await self._do(step)
         finally:
             del self._jobs[key]
+            self._starting.discard(key)
             pod = self._sight.seen.pod
             self._sight.note(pod=replace(pod, busy=pod.busy - {key}))
         if isinstance(step, AskProbe | PostStart):

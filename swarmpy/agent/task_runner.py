@@ -13,12 +13,14 @@ from swarmpy.agent.local_tasks import LocalTasks
 from swarmpy.agent.overlays import Overlays
 from swarmpy.agent.pod_hand import PodHand
 from swarmpy.agent.reporter import Reporter
+from swarmpy.agent.start_gate import StartGate
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.task_sight import TaskSight
 from swarmpy.core.pod import is_pod
 from swarmpy.core.step import (
     AskProbe,
     AwaitExit,
+    CheckMounts,
     Nothing,
     PostStart,
     Prepare,
@@ -37,6 +39,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PREPARING,
     TASK_STATE_READY,
     TASK_STATE_REMOVE,
+    TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
     TaskState,
 )
@@ -66,6 +69,7 @@ class Bench:
     """Where ports that are bound on this node answer."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a task's status, or what is wanted of it, has changed."""
+    gate: StartGate = field(default_factory=StartGate)
 
 
 class TaskRunner:
@@ -78,6 +82,7 @@ class TaskRunner:
         self._sight = TaskSight(task.id, task.status, bench.runtime, bench.time)
         self._unwritten = False
         self._forgotten = False
+        self._starting = False
         self._news = asyncio.Event()
         self._is_pod = is_pod(task.spec)
         self._hand = PodHand(
@@ -102,6 +107,21 @@ class TaskRunner:
         task.CopyFrom(self._task)
         task.status.CopyFrom(self.status)
         return task
+
+    @property
+    def assigned(self) -> Task:
+        """The task as the managers last sent it."""
+        return self._task
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the managers want it to keep running."""
+        return max(self._task.desired_state, self.status.state) <= TASK_STATE_RUNNING
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether a call that can start one of its containers is in progress."""
+        return self._starting or self._hand.is_starting
 
     # --- what managers say
 
@@ -172,8 +192,12 @@ class TaskRunner:
                 await self._prepare_unless_stopped()
             case Start() | Stop() | Restart() | PostStart() | AskProbe() if step.container:
                 self._hand.begin(step, beside)
+            case CheckMounts():
+                await sight.check_mounts(self._bench.gate.wait_reason(self._task, runtime))
             case Start():
+                self._starting = True
                 await sight.change("start", runtime.start(task_id), may_refuse=True)
+                self._starting = False
             case Stop(grace_s, because):
                 sight.note(failed=because or sight.seen.failed)
                 await sight.change("stop", runtime.stop(task_id, grace_s))

@@ -15,7 +15,7 @@ import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.core.pod import is_pod
-from swarmpy.core.step import RETRY_MAX_S, Seen, retry_delay_s, wanted_stopped
+from swarmpy.core.step import RETRY_MAX_S, MountCheck, Seen, retry_delay_s, wanted_stopped
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.seams import Runtime
@@ -65,6 +65,15 @@ class TaskSight:
     async def _look_inside(self) -> None:
         found = await self._ask("inspect", self._runtime.inspect_pod(self._task_id))
         self.note(pod=replace(self.seen.pod, containers=found or {}))
+
+    async def check_mounts(self, check: Coroutine[Any, Any, str]) -> None:
+        """Record why the task must wait before it starts; nothing if the engine fails."""
+        reason = await self._ask("check mounts", check)
+        if reason is None:
+            return
+        if reason and reason != self.seen.status.message:
+            self.tell("task_start_delayed", reason=reason)
+        self.note(mount_check=MountCheck(self.now_ms(), reason))
 
     def now_ms(self) -> int:
         """Return the swarm's time."""

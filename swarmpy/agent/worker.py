@@ -7,7 +7,7 @@ diff       only if it follows what was heard last; else the session begins anew
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any
 
 import structlog
@@ -82,6 +82,7 @@ class Worker:
         for held in self._held.values():
             held.clear()
         self._routes.told = True
+        self._bench.gate.is_synced = True
         self._routes.told_index = max(self._routes.told_index, assigned.routes_index)
         tasks = self._take_items(assigned.items)
         for task in tasks:
@@ -119,6 +120,10 @@ class Worker:
         for task_id in task_ids:
             if task_id in self._runners:
                 self._runners[task_id].leave()
+
+    def take_live_nodes(self, node_ids: Collection[str]) -> None:
+        """Record which nodes gossip considers alive."""
+        self._bench.gate.live_nodes = node_ids
 
     def _take_items(self, items: Iterable[Assignment]) -> list[Task]:
         """Take everything in, the tasks last: they need the rest."""
@@ -160,12 +165,12 @@ class Worker:
         assert self._group is not None, "assignments come while the worker runs"
         self._bench.overlays.join(task)
         runner = TaskRunner(task, self._bench)
-        self._runners[task.id] = runner
+        self._runners[task.id] = self._bench.gate.tasks[task.id] = runner
         self._group.create_task(self._run(task.id, runner), name=f"task {task.id}")
 
     async def _run(self, task_id: str, runner: TaskRunner) -> None:
         await runner.run()
-        del self._runners[task_id]
+        del self._runners[task_id], self._bench.gate.tasks[task_id]
         self._bench.overlays.leave(task_id)
         self._bench.changed.set()
 

@@ -39,6 +39,7 @@ from swarmpy.core.step import (
     Wait,
     drained_ms,
     grace_of,
+    wait_for_mounts,
     wanted_stopped,
 )
 from swarmpy.pb.objects_pb2 import Task
@@ -100,7 +101,10 @@ def _before_its_start(task: Task, seen: Seen, now_ms: int) -> Step | None:
         return say.report(task, seen, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
         return Nothing()
-    return Wait(task.start_after_ms) if now_ms < task.start_after_ms else None
+    if now_ms < task.start_after_ms:
+        return Wait(task.start_after_ms)
+    has_begun = any(one.run_id for name, one in seen.pod.containers.items() if name != SANDBOX)
+    return None if has_begun else wait_for_mounts(task, seen, now_ms)
 
 
 def _what_is_lost(task: Task, seen: Seen) -> str:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from swarmpy.core.container import Container
+from swarmpy.core.mount_conflicts import persistent_sources
 from swarmpy.core.pod_container import PodSight
 from swarmpy.core.probe import Kind
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -20,8 +21,19 @@ UNDER_WAY_S = 0.5
 """How long it then answers what came before: many programs end in the middle of it."""
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
+MOUNT_CHECK_S = 0.5
+"""How often a task checks whether an earlier container still uses its data."""
 POST_START = "post-start"
 """`PodSight.busy` has "NAME/post-start" while such a hook runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class MountCheck:
+    """The result of `CheckMounts`."""
+
+    at_ms: int
+    wait_reason: str
+    """Empty when the task may start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +58,8 @@ class Seen:
     """Since when this node knows that managers want it stopped."""
     left_at_ms: int | None = None
     """Since when no node sends it anything new."""
+    mount_check: MountCheck | None = None
+    """The latest one; None before the first."""
     pod: PodSight = field(default_factory=PodSight)
     """Its inside, when it is a pod; `container` is then None."""
 
@@ -56,6 +70,11 @@ class Seen:
 @dataclass(frozen=True, slots=True)
 class Prepare:
     """Fetch the image and make the container."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckMounts:
+    """Find out whether an earlier container of the slot still uses the task's data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,9 +153,9 @@ PodStep: TypeAlias = Start | Stop | Restart | PostStart | AskProbe
 """What is done to one container of a pod, while others go on."""
 Step: TypeAlias = (
     Prepare | Start | AwaitExit | Stop | Remove | Report | Wait | Nothing
-    | Restart | PostStart | AskProbe
+    | Restart | PostStart | AskProbe | CheckMounts
 )  # fmt: skip
-ASKED_OF_THE_ENGINE = (Prepare, Start, Stop, Remove, Restart)
+ASKED_OF_THE_ENGINE = (Prepare, CheckMounts, Start, Stop, Remove, Restart)
 
 
 def retry_delay_s(failures: int) -> float:
@@ -152,6 +171,24 @@ def wanted_stopped(task: Task) -> bool:
 def grace_of(container: ContainerSpec) -> float:
     """Return how many seconds a container has to end once it is asked to."""
     return container.stop_grace_s or DEFAULT_GRACE_S
+
+
+def wait_for_mounts(task: Task, seen: Seen, now_ms: int) -> Step | None:
+    """Return the step of a task that is due to start and may share its data with an earlier
+    container; None when it may start.
+    """
+    check = seen.mount_check
+    if check is None:
+        return CheckMounts() if persistent_sources(task.spec) else None
+    if not check.wait_reason:
+        return None
+    if seen.status.message != check.wait_reason:
+        status = TaskStatus()
+        status.CopyFrom(seen.status)
+        status.message = check.wait_reason
+        return Report(status)
+    next_ms = check.at_ms + int(MOUNT_CHECK_S * 1000)
+    return Wait(next_ms) if check.at_ms <= now_ms < next_ms else CheckMounts()
 
 
 def drained_ms(task: Task, seen: Seen, now_ms: int) -> int:

@@ -29,6 +29,7 @@ from swarmpy.core.step import (
     Wait,
     drained_ms,
     grace_of,
+    wait_for_mounts,
     wanted_stopped,
 )
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -104,7 +105,7 @@ def _before_start(task: Task, seen: Seen, now_ms: int) -> Step:
         return Nothing()
     if now_ms < task.start_after_ms:
         return Wait(task.start_after_ms)
-    return Start()
+    return wait_for_mounts(task, seen, now_ms) or Start()
 
 
 def _while_running(task: Task, seen: Seen, container: Container, now_ms: int) -> Step:

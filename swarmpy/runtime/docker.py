@@ -18,6 +18,7 @@ from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
 from swarmpy.core.container import Container, Exit
+from swarmpy.core.mount_conflicts import MountConflict
 from swarmpy.core.plugins import plugin_name
 from swarmpy.core.pod import SANDBOX
 from swarmpy.errors import EngineUnavailable, WrongState
@@ -31,6 +32,7 @@ from swarmpy.runtime.docker_engine import Engine
 from swarmpy.runtime.docker_events import EventWatch
 from swarmpy.runtime.docker_exec import exec_body, run_exec
 from swarmpy.runtime.docker_logs import read_logs
+from swarmpy.runtime.docker_mounts import find_mount_conflicts
 from swarmpy.runtime.docker_state import container_of
 from swarmpy.runtime.docker_usage import read_usage
 from swarmpy.runtime.docker_volumes import ended_with, remove_volume
@@ -141,6 +143,13 @@ class DockerRuntime:
 
     def progress(self, task_id: str) -> str:
         return self._containers.progress(task_id)
+
+    async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
+        names = await self._containers.names(task_id) or [""]
+        own = [await self._containers.inspect_here(task_id, name) for name in names]
+        return await self._engine.ask(
+            "list containers", lambda client: find_mount_conflicts(client, own)
+        )
 
     async def start(self, task_id: str, container: str = "") -> Container:
         return container_of(await self._containers.start(task_id, container))

@@ -15,6 +15,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
 from swarmpy.core.container import Container, Exit
+from swarmpy.core.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
@@ -104,6 +105,17 @@ class ProcessRuntime:
     def progress(self, task_id: str) -> str:
         del task_id
         return ""
+
+    async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
+        self._directory(task_id, "")
+        own = [directory.task() for directory in directories_of(self._root, task_id)]
+        conflicts = []
+        for directory in task_directories(self._root):
+            other = directory.task()
+            source = next(filter(None, (conflicting_source(task, other) for task in own)), "")
+            if source and (seen := self._container(directory)).running:
+                conflicts.append(MountConflict(other.id, self._node_id, seen.container_id, source))
+        return conflicts
 
     async def restart(self, task_id: str, container: str) -> Container:
         directory = self._directory(task_id, container)

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from swarmpy.core.container import Container, Exit
 from swarmpy.core.file_versions import is_live, newest_id
+from swarmpy.core.mount_conflicts import MountConflict
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import (
     Config,
@@ -131,6 +132,15 @@ class Runtime(Protocol):
 
     def progress(self, task_id: str) -> str:
         """Return what `prepare` waits for now, for people; "" when that takes no time."""
+
+    async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
+        """Return the running containers of other tasks that have the service name and slot of a
+        prepared task and mount one of its volumes or host paths. Unlike every other call, this
+        includes containers that were created on the same engine under another node id.
+
+        Raises:
+            EngineUnavailable: the engine does not answer, or the task has no container.
+        """
 
     async def start(self, task_id: str, container: str = "") -> Container:
         """Start what was never started, and return what runs now, with the ports it answers on."""

@@ -7,9 +7,10 @@ whose machine lost power (`crash`) finds them ended. See fake_container.py for t
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
 from swarmpy.core.container import Container, Exit
+from swarmpy.core.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.pod import is_pod
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
@@ -41,6 +42,8 @@ class FakeRuntime:
         """Id -> name of each volume that a container was made with and nobody removed."""
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
         self.pulling: dict[str, str] = {}
+        self.on_start: Callable[[Task], None] = lambda _task: None
+        """Called just before a container of a task starts."""
         self._node_id = node_id
         self._clock = clock
         self._resources = Resources(nano_cpus=round(cpus * 1e9), memory_bytes=memory_bytes)
@@ -124,6 +127,14 @@ class FakeRuntime:
 
     def progress(self, task_id: str) -> str:
         return self.pulling.get(task_id, "")
+
+    async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
+        task, now = self._find(task_id, "").task, self._clock.monotonic()
+        return [
+            MountConflict(one.task.id, one.task.node_id, one.at(now).container_id, source)
+            for one in self._containers.values()
+            if one.is_running(now) and (source := conflicting_source(task, one.task))
+        ]
 
     async def start(self, task_id: str, container: str = "") -> Container:
         one = self._find(task_id, container)
@@ -290,4 +301,5 @@ class FakeRuntime:
         if one.label("refuse_start"):
             raise TaskRefused(one.label("refuse_start"))
         self.starts[f"{task_id}/{name}" if name else task_id] += 1
+        self.on_start(one.task)
         one.start(self._clock.monotonic())

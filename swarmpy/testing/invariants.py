@@ -11,10 +11,11 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from swarmpy.core.devices import ALL
+from swarmpy.core.pod import all_containers
 from swarmpy.core.requests import reservations_of
 from swarmpy.core.task_life import has_node, is_ended
-from swarmpy.pb.objects_pb2 import Task
-from swarmpy.pb.types_pb2 import TaskState
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, UPDATE_ORDER_START_FIRST, TaskState
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit
@@ -39,6 +40,8 @@ class Invariants:
         self._states: dict[int, str] = {}
         self._ticks = Ticks()
         self._judged_index = 0
+        self._start_first: set[str] = set()
+        """Ids of the services for which the user has ever chosen start-first."""
         self.acknowledged_index = 0
 
     def led(self, node_id: str, term: int) -> None:
@@ -52,6 +55,20 @@ class Invariants:
         self.acknowledged_index = max(self.acknowledged_index, index)
         if self._entries.get(index) != _digest(entry):
             self._story.blame(f"{node_id} acknowledged a write that is not entry {index}")
+
+    def starting(self, node_id: str, task: Task, running: Iterable[Task]) -> None:
+        """Check a container start against the tasks that run on the node: a slot's data has one
+        writer, unless the user chose start-first.
+        """
+        for other in running:
+            same_slot = (other.service_name, other.slot) == (task.service_name, task.slot)
+            allowed = other.service_id == task.service_id and task.service_id in self._start_first
+            shared = _data_of(task) & _data_of(other)
+            if other.id != task.id and same_slot and shared and not allowed:
+                self._story.blame(
+                    f"task {task.id} started on {node_id} while task {other.id} of the same slot "
+                    f"of {task.service_name} still used {min(shared)}"
+                )
 
     def watched(self, node_id: str, store: Store) -> WatchedStore:
         """Return `store` as a state machine that is judged at every step."""
@@ -83,6 +100,8 @@ class Invariants:
         for change in commit.changes:
             for wrong in self._ticks.twice(change):
                 self._story.blame(f"{wrong} (index {commit.index})")
+            if isinstance(change.new, Service) and _starts_first(change.new):
+                self._start_first.add(change.id)
             if change.table == "tasks" and change.old is not None and change.new is not None:
                 for wrong in what_went_back(change.old, change.new):
                     self._story.blame(f"task {change.id} {wrong} (index {commit.index})")
@@ -175,6 +194,19 @@ def misplaced(view: View, running_on: Mapping[str, frozenset[str]]) -> list[str]
         for task_id in sorted(task_ids)
         if (task := view.tasks.find(task_id)) is not None and task.node_id != node_id
     ]
+
+
+def _starts_first(service: Service) -> bool:
+    return any(
+        config.order == UPDATE_ORDER_START_FIRST or config.max_surge.count or config.max_surge.ratio
+        for config in (service.spec.update, service.spec.rollback)
+    )
+
+
+def _data_of(task: Task) -> set[str]:
+    """Return a task's volumes and host paths, independently of the code that is being checked."""
+    mounts = (mount for container in all_containers(task.spec) for mount in container.mounts)
+    return {one.source for one in mounts if one.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}} - {""}
 
 
 def _name(state: TaskState.ValueType) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.pb.objects_pb2 import ManagerStatus
+from swarmpy.pb.objects_pb2 import ManagerStatus, Task
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.raft.sealing import Sealing
 from swarmpy.rpc.peer import Peer
@@ -40,6 +40,7 @@ class SimulatedHost:
         rng = world.rng(f"{name}/sealing")
         self.sealing = Sealing(CLUSTER_ID, DataKeys.create(rng), rng)
         self.runtime = FakeRuntime(name, self.clock)
+        self.runtime.on_start = self._check_start
         self.data_plane = FakeDataPlane()
         self.overlay = FakeOverlay()
         self.daemon: Daemon | None = None
@@ -74,6 +75,10 @@ class SimulatedHost:
         """Return what its certificate says."""
         role = NODE_ROLE_MANAGER if self.is_manager else NODE_ROLE_WORKER
         return Peer(self.name, role, CLUSTER_ID)
+
+    def _check_start(self, task: Task) -> None:
+        running = (self.runtime.made[task_id] for task_id in sorted(self.running()))
+        self._world.invariants.starting(self.name, task, running)
 
     # --- power
 

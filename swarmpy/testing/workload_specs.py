@@ -16,6 +16,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
+    MOUNT_TYPE_BIND,
     PLACEMENT_STRATEGY_BINPACK,
     TAINT_EFFECT_NO_SCHEDULE,
     TOLERATION_OPERATOR_EXISTS,
@@ -41,6 +42,9 @@ STATEFUL = ("db-1", "db-2")
 JOBS = ("job-1", "job-2")
 """The first a pod that completes three times, the second once on each node."""
 PODS = ("svc-2", "svc-4", "job-1")
+WRITERS = ("svc-1", "svc-3", "svc-4")
+"""These mount a host path and are slow to stop, so a replacement can meet its predecessor."""
+WRITER_STOP_S = 4
 BARE = "bare-1"
 UNSIZED = -1
 """The size of a global service and of a job: nobody scales them."""
@@ -61,6 +65,9 @@ def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
     if size == UNSIZED or name in {"svc-3", "svc-4"}:
         task.placement.tolerations.append(TOLERATION)
     _place(name, task)
+    if name in WRITERS:
+        task.containers[0].mounts.add(type=MOUNT_TYPE_BIND, source=f"/srv/{name}", target="/data")
+        task.containers[0].labels["fake.stop_s"] = str(WRITER_STOP_S)
     if name in PODS:
         _make_pod(task, lasts=name not in JOBS)
     if name in JOBS:
