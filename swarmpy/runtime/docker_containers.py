@@ -64,7 +64,7 @@ class Containers:
         self._files = memory_directory(node_id, directory / "files")
         self._images = Images(engine)
         self._gpus = Gpus(engine, node_id)
-        self._networks = Networks(engine, clock, names)
+        self._networks = Networks(engine, node_id, clock, names)
         self._pods = Pods(engine, node_id, address, self._files, self._networks)
         self._ids: dict[str, dict[str, str]] | None = None
         """Task id -> name -> container id; None when the engine must be asked."""
@@ -106,7 +106,7 @@ class Containers:
     async def make(self, task: Task, needs: Dependencies) -> None:
         """Make the container and what it needs. Nothing happens to one that has been started."""
         if is_pod(task.spec):
-            await self._networks.bring_all(needs)
+            await self._networks.bring_all(task.id, needs)
             await self._pods.make(task, needs, self._bring)
             return
         inspected = await self.inspect(task.id)
@@ -119,7 +119,7 @@ class Containers:
         ]
         plan = plan_container(task, needs.networks, files, self._node_id, self._address)
         plan = replace(plan, body=with_volumes(plan.body, needs.volumes, self._node_id))
-        await self._networks.bring_all(needs)
+        await self._networks.bring_all(task.id, needs)
         plan = await self._networks.named(plan, task, needs.networks)
         if inspected is not None:
             made_id = str(inspected["Id"])
@@ -131,7 +131,7 @@ class Containers:
 
     def progress(self, task_id: str) -> str:
         """Return what a task that is being made waits for."""
-        return self._images.progress(task_id)
+        return self._networks.progress(task_id) or self._images.progress(task_id)
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         """Let the files of a task that change in place be what they now are."""

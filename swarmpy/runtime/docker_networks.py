@@ -2,12 +2,18 @@
 
 Several nodes may share one engine; they then share its networks. So a network is removed only
 when no container is attached to it, running or not.
+
+The exception is a network whose subnet is needed for a new one. Managers reuse a subnet when all
+its tasks have ended or their node is down, but the containers of those tasks can still be
+stopping, and exited ones are kept for their logs. The former are waited for, the latter ignored.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
 from functools import partial
 
 import structlog
@@ -18,7 +24,7 @@ from docker.utils import version_gte
 from swarmpy.core.allocate.subnets import overlap
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, Task
-from swarmpy.runtime.container_config import ContainerPlan, Json
+from swarmpy.runtime.container_config import NODE_LABEL, ContainerPlan, Json
 from swarmpy.runtime.docker_engine import Engine
 from swarmpy.runtime.named_plan import served_on, with_names
 from swarmpy.runtime.network_config import (
@@ -34,15 +40,28 @@ from swarmpy.seams import Bridge, Clock, Dependencies, NameServer
 log = structlog.get_logger()
 
 ATTEMPTS = 5
+"""When no network of the swarm holds the subnet: another node may be creating the same one."""
 ATTEMPTS_WHILE_USED = 75
-"""For 15 s: containers of a stack that is gone may take their time to stop."""
+"""For 15 s, when containers of another node hold the subnet."""
 PAUSE_S = 0.2
 UNKNOWN = Bridge("", 0)
 
 
+class _Subnet(Enum):
+    """What an attempt to free a subnet found."""
+
+    NOT_OURS = auto()
+    FREED = auto()
+    USED_BY_THIS_NODE = auto()
+    USED_BY_OTHERS = auto()
+
+
 class Networks:
-    def __init__(self, engine: Engine, clock: Clock, names: NameServer | None = None) -> None:
+    def __init__(
+        self, engine: Engine, node_id: str, clock: Clock, names: NameServer | None = None
+    ) -> None:
         self._engine = engine
+        self._node_id = node_id
         self._clock = clock
         self._names = names
         self._made: set[str] = set()
@@ -50,8 +69,20 @@ class Networks:
         self._brought: dict[str, tuple[Network, Bridge | None]] = {}
         """Each that was ever brought, by its name at the engine."""
 
-    async def bring(self, network: Network, bridge: Bridge | None = None) -> None:
+        self._waiting: dict[str, str] = {}
+        """Task id -> the subnet that it waits for, as a message."""
+
+    def progress(self, task_id: str) -> str:
+        """Return why a task waits for one of its networks, or ""."""
+        return self._waiting.get(task_id, "")
+
+    async def bring(
+        self, network: Network, bridge: Bridge | None = None, task_id: str = ""
+    ) -> None:
         """Return when the engine has the network, on a bridge that is there or on its own.
+
+        For a task that is being prepared, `task_id`, there is no time limit while this node's own
+        containers hold the subnet: its agent is stopping them.
 
         Raises:
             TaskRefused: the engine refuses it, e.g. another network has the subnet.
@@ -61,25 +92,32 @@ class Networks:
             return
         self._brought[network_name(network.id)] = network, bridge
         what = f"make network {network.spec.name}"
-        held = [one for one in (network.subnet, network.ipv6_subnet) if one]
-        for attempt in range(1, ATTEMPTS_WHILE_USED + 1):
-            if await self._engine.change(what, lambda client: _make(client, network, bridge)):
-                self._made.add(network.id)
-                return
-            # Another node is making the same one, or one that is gone from the swarm is left.
+        held = " or ".join(_subnets_of(network))
+        free = partial(_free_subnets, wanted=network, bridge=bridge, node_id=self._node_id)
+        found: Counter[_Subnet] = Counter()
+        while not await self._engine.change(what, lambda client: _make(client, network, bridge)):
+            contested = found.total() - (found[_Subnet.USED_BY_THIS_NODE] if task_id else 0)
+            if found[_Subnet.NOT_OURS] >= ATTEMPTS or contested >= ATTEMPTS_WHILE_USED:
+                raise TaskRefused(
+                    f"could not {what}: another network of this engine holds {held}",
+                    remedy="docker network ls, and remove it, or give the network another subnet",
+                )
             await self._clock.sleep(PAUSE_S)
-            is_used = await self._engine.ask(what, partial(_remove_unused, subnets=held))
-            if attempt >= ATTEMPTS and not is_used:
-                break
-        raise TaskRefused(
-            f"could not {what}: another network of this engine holds {' or '.join(held)}",
-            remedy="docker network ls, and remove it, or give the network another subnet",
-        )
+            outcome = await self._engine.ask(what, free)
+            found[outcome] += 1
+            if outcome is _Subnet.FREED:
+                self.forget()
+            elif task_id and outcome is not _Subnet.NOT_OURS:
+                self._waiting[task_id] = f"waiting for the previous network on {held} to be unused"
+        self._made.add(network.id)
 
-    async def bring_all(self, needs: Dependencies) -> None:
+    async def bring_all(self, task_id: str, needs: Dependencies) -> None:
         """Bring all that a task refers to."""
-        for network in needs.networks.values():
-            await self.bring(network, needs.bridges.get(network.id))
+        try:
+            for network in needs.networks.values():
+                await self.bring(network, needs.bridges.get(network.id), task_id)
+        finally:
+            self._waiting.pop(task_id, None)
 
     async def named(
         self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
@@ -219,24 +257,57 @@ def _create(client: APIClient, network: Network, bridge: Bridge | None) -> None:
     log.info("network_made", network=network.spec.name, name=body["Name"], subnet=network.subnet)
 
 
-def _remove_unused(client: APIClient, subnets: Sequence[str] = ()) -> bool:
-    """Remove the swarm's networks without containers; with subnets, only those that hold one.
-    Return whether any is used.
-    """
-    is_used = False
+def _subnets_of(network: Network) -> list[str]:
+    return [one for one in (network.subnet, network.ipv6_subnet) if one]
+
+
+def _free_subnets(
+    client: APIClient, wanted: Network, bridge: Bridge | None, node_id: str
+) -> _Subnet:
+    """Remove the swarm's networks that overlap with `wanted`, unless a container needs them."""
+    outcome = _Subnet.NOT_OURS
     for network in client.networks(filters={"label": NETWORK_LABEL}):
         held = [config["Subnet"] for config in network["IPAM"]["Config"] or ()]
-        if subnets and not any(overlap(one, other) for one in subnets for other in held):
+        if not any(overlap(one, other) for one in _subnets_of(wanted) for other in held):
             continue
-        is_used |= not _remove_unless_used(client, network)
-    return is_used
+        if network["Name"] == network_name(wanted.id):
+            if bridge is None or _bridge_of(network) == bridge.name:
+                continue  # another task has just created it
+            if _attached(client, network):
+                return _Subnet.USED_BY_OTHERS
+        users = [one for one in _attached(client, network) if _needs_network(one, node_id)]
+        if users:
+            are_own = all(one["Labels"].get(NODE_LABEL) == node_id for one in users)
+            return _Subnet.USED_BY_THIS_NODE if are_own else _Subnet.USED_BY_OTHERS
+        _remove(client, network)
+        outcome = _Subnet.FREED
+    return outcome
 
 
-def _remove_unless_used(client: APIClient, network: Json) -> bool:
-    """Return whether nobody was on it."""
+def _needs_network(container: Json, node_id: str) -> bool:
+    """A container that was never started may be about to, if another node created it."""
+    if container["State"] == "created":
+        return bool(container["Labels"].get(NODE_LABEL) != node_id)
+    return container["State"] not in {"exited", "dead"}
+
+
+def _remove_unused(client: APIClient) -> None:
+    """Remove the swarm's networks without containers."""
+    for network in client.networks(filters={"label": NETWORK_LABEL}):
+        _remove_unless_used(client, network)
+
+
+def _remove_unless_used(client: APIClient, network: Json) -> None:
+    if not _attached(client, network):
+        _remove(client, network)
+
+
+def _attached(client: APIClient, network: Json) -> list[Json]:
     # By name: a container that was never started knows no network's id yet.
-    if client.containers(all=True, quiet=True, filters={"network": network["Name"]}):
-        return False
+    found: list[Json] = client.containers(all=True, filters={"network": network["Name"]})
+    return found
+
+
+def _remove(client: APIClient, network: Json) -> None:
     with contextlib.suppress(APIError):  # somebody has just begun to use it
         client.remove_network(network["Id"])
-    return True
