@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from swarmpy.agent.container_watch import watch
 from swarmpy.agent.probing import Target, attempt
+from swarmpy.agent.stopping import run_pre_stop
 from swarmpy.agent.task_sight import TaskSight
 from swarmpy.core.container import Container
 from swarmpy.core.pod import SANDBOX, all_containers
@@ -34,8 +35,6 @@ from swarmpy.seams import Clock, Runtime
 from swarmpy.task_group import TaskGroup
 
 POST_START_TIMEOUT_S = 60.0
-LEAST_GRACE_S = 2.0
-"""A container has at least so long after its stop signal, however long its hook took."""
 
 
 class PodHand:
@@ -136,13 +135,9 @@ class PodHand:
         """Run the hook, if there is one, and return what is left of the grace."""
         spec = self._spec(name)
         target = self._target(name)
-        if spec is None or target is None or not spec.HasField("pre_stop"):
+        if spec is None or target is None:
             return grace_s
-        began = self._clock.monotonic()
-        why = await attempt(self._runtime, target, spec.pre_stop, grace_s)
-        if why:
-            self._sight.tell("pre_stop_failed", container=name, why=why)
-        return max(LEAST_GRACE_S, grace_s - (self._clock.monotonic() - began))
+        return await run_pre_stop(self._runtime, self._clock, target, spec, grace_s)
 
     async def _post_start(self, name: str, run_id: str) -> None:
         spec = self._spec(name)

@@ -13,9 +13,10 @@ from typing import Any
 import structlog
 
 from swarmpy.agent.routes import Routes
+from swarmpy.agent.stopping import by_task, stop_task
 from swarmpy.agent.task_runner import Bench, TaskRunner
 from swarmpy.agent.volumes import Volumes
-from swarmpy.core.step import DEFAULT_GRACE_S
+from swarmpy.core.container import Container
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -43,6 +44,8 @@ class Worker:
             "server_certificates": routes.http.certificates,
         }
         """What managers tell besides tasks, by table."""
+        self._orphans: set[str] = set()
+        """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
         self._group: TaskGroup | None = None
         self._sweep_due = asyncio.Event()
@@ -182,16 +185,28 @@ class Worker:
             try:
                 await self._remove_orphans()
             except (SwarmPyError, OSError) as error:
-                log.warning("sweep_postponed", error=str(error))
-                await self._bench.clock.sleep(SWEEP_RETRY_S)
-                self._sweep_due.set()
+                await self._sweep_later(error)
 
     async def _remove_orphans(self) -> None:
-        runtime = self._bench.runtime
-        for container in await runtime.containers():
-            if container.task_id in self._runners:
-                continue
-            log.warning("orphan_removed", task=container.task_id, running=container.running)
-            if container.running:
-                await runtime.stop(container.task_id, DEFAULT_GRACE_S)
-            await runtime.remove(container.task_id)
+        """Begin to remove each one separately, so that a long grace period delays no other."""
+        assert self._group is not None, "the sweep runs while the worker does"
+        for task_id, containers in by_task(await self._bench.runtime.containers()).items():
+            if task_id not in self._runners and task_id not in self._orphans:
+                self._orphans.add(task_id)
+                self._group.create_task(self._remove_orphan(task_id, containers))
+
+    async def _remove_orphan(self, task_id: str, containers: list[Container]) -> None:
+        bench = self._bench
+        log.warning("orphan_removed", task=task_id, running=any(one.running for one in containers))
+        try:
+            await stop_task(bench.runtime, bench.clock, bench.host, containers)
+            await bench.runtime.remove(task_id)
+        except (SwarmPyError, OSError) as error:
+            await self._sweep_later(error)
+        finally:
+            self._orphans.discard(task_id)
+
+    async def _sweep_later(self, error: Exception) -> None:
+        log.warning("sweep_postponed", error=str(error))
+        await self._bench.clock.sleep(SWEEP_RETRY_S)
+        self._sweep_due.set()

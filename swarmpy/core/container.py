@@ -15,6 +15,8 @@ class Exit:
     """0-255; 128 + the signal's number when a signal ended it."""
     oom_killed: bool = False
     error: str = ""
+    interrupted: str = ""
+    """What stopped a container that exited with code 0 but did not choose to; "" otherwise."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,8 @@ class Container:
     """Of a process in its network, as its engine's machine counts them; 0: none is known."""
     image_digests: tuple[tuple[str, str], ...] = ()
     """(image as the spec names it, digest), where a registry gave it one."""
+    stop_grace_s: float = 0.0
+    """The grace period it was created with; 0 if the runtime has no record of it."""
 
     @property
     def why_unhealthy(self) -> str:

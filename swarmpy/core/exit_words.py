@@ -25,7 +25,7 @@ def how_it_ended(ended: Exit) -> str:
     """Return in one line how a container ended."""
     if ended.oom_killed:
         return "it used more memory than its limit and was killed"
-    return ended.error or of_code(ended.code)
+    return ended.error or ended.interrupted or of_code(ended.code)
 
 
 def how_it_stopped(ended: Exit) -> str:

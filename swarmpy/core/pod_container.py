@@ -149,6 +149,7 @@ def _at_its_end(
     ran_ms = now_ms - status.started_at_ms if status.run_id == container.run_id else 0
     if status.run_id != container.run_id:
         status.killed_because = ""
+    status.killed_because = status.killed_because or ended.interrupted
     status.run_id = container.run_id
     status.state = CONTAINER_STATE_ENDED
     status.started = status.ready = False

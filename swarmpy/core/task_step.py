@@ -123,7 +123,7 @@ def _while_running(task: Task, seen: Seen, container: Container, now_ms: int) ->
 
 def _once_exited(seen: Seen, container: Container, ended: Exit, now_ms: int) -> Step:
     why = seen.failed or container.why_unhealthy
-    if why or ended.code or ended.oom_killed or ended.error:
+    if why or ended.code or ended.oom_killed or ended.error or ended.interrupted:
         return _report(seen, TASK_STATE_FAILED, now_ms, error=why or how_it_ended(ended))
     return _report(seen, TASK_STATE_COMPLETE, now_ms)
 

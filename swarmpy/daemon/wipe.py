@@ -1,4 +1,4 @@
-"""Removes everything a node runs on this machine: `python -m swarmpy.daemon.wipe STATE_DIR`.
+"""Stops and removes everything that a node runs: `python -m swarmpy.daemon.wipe STATE_DIR`.
 
 A program of its own, so that whoever leaves a swarm need not load an engine's client.
 """
@@ -6,17 +6,24 @@ A program of its own, so that whoever leaves a swarm need not load an engine's c
 from __future__ import annotations
 
 import asyncio
+import random
 import sys
 from pathlib import Path
 
+from swarmpy.agent.local_tasks import LocalTasks
+from swarmpy.agent.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.data_key_file import KeyFiles
 from swarmpy.daemon.data_plane import remove_rules
 from swarmpy.daemon.engine import make_runtime
 from swarmpy.daemon.overlay import make_overlay
-from swarmpy.daemon.settings import load
+from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import SwarmPyError
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.raft.disk import LocalDisk
+from swarmpy.seams import Runtime
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.sealed import Seal
 
 
 async def wipe(state_dir: Path) -> None:
@@ -28,6 +35,7 @@ async def wipe(state_dir: Path) -> None:
         return
     runtime = make_runtime(settings, identity.node_id, SystemClock())
     try:
+        await _stop_tasks(runtime, settings, identity)
         await runtime.remove_all()
         clock = SystemClock()
         overlay = await asyncio.to_thread(make_overlay, settings, identity.node_id, clock)
@@ -35,6 +43,40 @@ async def wipe(state_dir: Path) -> None:
     finally:
         await runtime.close()
         await asyncio.to_thread(remove_rules, state_dir, disk)
+
+
+async def _stop_tasks(runtime: Runtime, settings: Settings, identity: NodeIdentity) -> None:
+    """Stop all tasks concurrently. One that cannot be stopped is left to the forced removal."""
+    tasks = by_task([one for one in await runtime.containers() if one.running])
+    if not tasks:
+        return
+    sys.stderr.write(f"stopping {len(tasks)} task(s), each within its grace period\n")
+    specs = await asyncio.to_thread(_stored_specs, settings.state_dir, identity)
+
+    async def stop(task_id: str) -> None:
+        host, spec = settings.advertise_address, specs.get(task_id)
+        try:
+            await stop_task(runtime, SystemClock(), host, tasks[task_id], spec)
+        except SwarmPyError as error:
+            sys.stderr.write(f"warning: task {task_id} did not stop: {error.message}\n")
+
+    await asyncio.gather(*map(stop, tasks))
+
+
+def _stored_specs(state_dir: Path, identity: NodeIdentity) -> dict[str, TaskSpec]:
+    """Return the specs in the agent's task files by task id; none if the node's key is locked."""
+    disk, rng = LocalDisk(), random.SystemRandom()
+    files = KeyFiles(disk, state_dir, identity.node_id, identity.cluster_id, rng)
+    try:
+        key = files.source().find()
+        if key is None:
+            return {}
+        seal = Seal(files.node_ring().open(key), identity.node_id, rng)
+        tasks = LocalTasks(disk, state_dir / "agent" / "tasks", seal).load()
+    except (SwarmPyError, OSError) as error:
+        sys.stderr.write(f"warning: task specs are unreadable, so no pre-stop hook runs: {error}\n")
+        return {}
+    return {task.id: task.spec for task in tasks}
 
 
 def main() -> int:

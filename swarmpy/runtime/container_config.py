@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
+from math import ceil
 from typing import Any, TypeAlias
 
 from swarmpy.core.protocol import protocol_word
 from swarmpy.core.requests import limits_of
+from swarmpy.core.step import grace_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -82,6 +84,7 @@ def plan_container(
         "WorkingDir": spec.working_dir,
         "User": spec.user,
         "Tty": spec.tty,
+        "StopTimeout": ceil(grace_of(spec)),
         "Labels": {**spec.labels, **_labels(task, node_id)},
         "HostConfig": {
             "NetworkMode": "host" if on_host else first,

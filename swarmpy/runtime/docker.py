@@ -31,6 +31,7 @@ from swarmpy.runtime.docker_containers import Containers
 from swarmpy.runtime.docker_engine import Engine
 from swarmpy.runtime.docker_events import EventWatch
 from swarmpy.runtime.docker_exec import exec_body, run_exec
+from swarmpy.runtime.docker_exits import ExitCauses
 from swarmpy.runtime.docker_logs import read_logs
 from swarmpy.runtime.docker_mounts import find_mount_conflicts
 from swarmpy.runtime.docker_state import container_of
@@ -69,6 +70,7 @@ class DockerRuntime:
         self._engine = Engine(docker_host)
         self._containers = Containers(self._engine, node_id, address, directory, clock, names)
         self._events = EventWatch(self._engine, node_id, clock)
+        self._exits = ExitCauses(self._engine, clock)
 
     async def describe(self) -> NodeDescription:
         info = await self._engine.ask("describe itself", lambda client: client.info())
@@ -126,7 +128,13 @@ class DockerRuntime:
 
     async def _inspect(self, task_id: str, name: str) -> Container | None:
         inspected = await self._containers.inspect(task_id, name)
-        return None if inspected is None else container_of(inspected)
+        return None if inspected is None else await self._container_of(inspected)
+
+    async def _container_of(self, inspected: dict[str, Any]) -> Container:
+        container = container_of(inspected)
+        if container.exit is None:
+            return container
+        return replace(container, exit=await self._exits.explain(inspected, container.exit))
 
     async def _all_of(self, task_id: str) -> list[Container]:
         names = await self._containers.names(task_id)
@@ -152,10 +160,11 @@ class DockerRuntime:
         )
 
     async def start(self, task_id: str, container: str = "") -> Container:
-        return container_of(await self._containers.start(task_id, container))
+        return await self._container_of(await self._containers.start(task_id, container))
 
     async def restart(self, task_id: str, container: str) -> Container:
-        return container_of(await self._containers.start(task_id, container, again=True))
+        inspected = await self._containers.start(task_id, container, again=True)
+        return await self._container_of(inspected)
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         with self._events.changes(task_id) as changed:
@@ -194,6 +203,7 @@ class DockerRuntime:
         inspected = await self._containers.inspect(task_id, container)
         if inspected is None or not inspected["State"]["Running"]:
             return
+        self._exits.expect_stop(inspected)
         wanted = inspected["Config"].get("StopSignal") or "SIGTERM"
         for name, patience_s in ((wanted, grace_s), ("SIGKILL", KILL_PATIENCE_S)):
             await self._engine.ask("stop a container", _kill(inspected["Id"], name))
@@ -207,15 +217,21 @@ class DockerRuntime:
 
     async def remove(self, task_id: str) -> None:
         await self._containers.remove(task_id)
+        self._exits.forget(task_id)
         self._events.wake(task_id)
 
     async def remove_volume(self, volume: Volume) -> None:
         for task_id in await ended_with(self._engine, volume, self._node_id):
+            if any(one.running and one.name != SANDBOX for one in await self._all_of(task_id)):
+                raise WrongState(
+                    f"volume {volume.spec.name} is used by task {task_id}",
+                    remedy="it is removed when all containers of that task have stopped",
+                )
             await self.remove(task_id)
         await remove_volume(self._engine, volume)
 
     async def remove_all(self) -> None:
-        """Remove every container of this node, its files, and networks that nobody uses."""
+        """Remove every container of this node by force, its files, and unused networks."""
         for task_id in await self._containers.task_ids():
             await self.remove(task_id)
         await self._containers.remove_rest()

@@ -41,6 +41,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         address=_address(inspected) if running else "",
         pid=state["Pid"],
         image_digests=_image_digests(config["Labels"]),
+        stop_grace_s=float(config.get("StopTimeout") or 0),
     )
 
 

@@ -199,9 +199,10 @@ class ProcessRuntime:
 
     async def remove_volume(self, volume: Volume) -> None:
         for directory in list(task_directories(self._root)):
-            if not process_volumes.uses(directory.task(), volume):
+            if not directory.exists() or not process_volumes.uses(directory.task(), volume):
                 continue
-            if self._container(directory).running:
+            of_task = directories_of(self._root, directory.task_id)
+            if any(self._container(one).running for one in of_task):
                 raise WrongState(f"volume {volume.spec.name} is used by task {directory.task_id}")
             await self.remove(directory.task_id)
         process_volumes.remove_volume(volume, self._volumes)

@@ -8,6 +8,7 @@ import os
 import signal
 
 from swarmpy.core.container import Container, Exit
+from swarmpy.core.step import grace_of
 from swarmpy.linux import pidfd_open
 from swarmpy.runtime import cgroup
 from swarmpy.runtime.health import Health, schedule_of
@@ -15,6 +16,7 @@ from swarmpy.runtime.process_table import is_supervisor_of
 from swarmpy.runtime.task_directory import TaskDirectory
 
 SIGKILL_CODE = 128 + signal.SIGKILL
+SHUT_DOWN = "it was stopped from outside the swarm, as in a host shutdown"
 
 
 def container_of(directory: TaskDirectory, health: Health) -> Container:
@@ -22,7 +24,8 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
     ended = exit_of(directory)
     started = directory.started()
     running = started is not None and ended is None
-    checked = schedule_of(directory.task().spec.containers[0].health_check) is not None
+    spec = directory.task().spec.containers[0]
+    checked = schedule_of(spec.health_check) is not None
     return Container(
         task_id=directory.task_id,
         container_id=f"process-{started.pid}" if started else "",
@@ -34,6 +37,7 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
         name=directory.container,
         run_id=f"{started.pid}-{started.at_ms}" if started else "",
         pid=started.pid if started and running else 0,
+        stop_grace_s=grace_of(spec),
     )
 
 
@@ -55,7 +59,8 @@ def exit_of(directory: TaskDirectory) -> Exit | None:
         cgroup.find(directory.path.name)
     )
     error = str(found.get("refused") or found.get("error") or "")
-    return Exit(code, oom_killed=killed_for_memory, error=error)
+    interrupted = SHUT_DOWN if found.get("signaled") and not code else ""
+    return Exit(code, oom_killed=killed_for_memory, error=error, interrupted=interrupted)
 
 
 def signal_of(name: str) -> signal.Signals:

@@ -74,7 +74,7 @@ def launch(wanted: dict[str, object]) -> subprocess.Popen[bytes]:
     """Start the process in a session of its own, within its control groups and limits."""
 
     def enter() -> None:
-        for number in NOT_FOR_US:  # what is ignored would stay so in the task
+        for number in NOT_FOR_US:
             signal.signal(number, signal.SIG_DFL)
         for procs in wanted["cgroups"]:  # type: ignore[attr-defined]
             with open(procs, "w", encoding="ascii") as file:  # noqa: PTH123
@@ -130,8 +130,10 @@ def main() -> None:
     if os.fork():
         os._exit(0)  # whoever started us has nothing to wait for
     os.setsid()
+    # The agent signals only the task. A signal that also arrives here is the host shutting down.
+    received: set[int] = set()
     for number in NOT_FOR_US:
-        signal.signal(number, signal.SIG_IGN)
+        signal.signal(number, lambda got, _frame: received.add(got))
     with open(f"{directory}/launch.json", encoding="utf-8") as file:  # noqa: PTH123
         wanted = json.load(file)
     try:
@@ -145,7 +147,10 @@ def main() -> None:
     )
     relay(process, Log(f"{directory}/log"))
     code = process.wait()
-    write_whole(f"{directory}/exit.json", {"code": code if code >= 0 else 128 - code})
+    write_whole(
+        f"{directory}/exit.json",
+        {"code": code if code >= 0 else 128 - code, "signaled": signal.SIGTERM in received},
+    )
 
 
 if __name__ == "__main__":

@@ -32,6 +32,7 @@ import math
 from dataclasses import dataclass, field
 
 from swarmpy.core.container import Container, Exit
+from swarmpy.core.step import grace_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
@@ -106,6 +107,7 @@ class FakeContainer:
             name=self.name,
             run_id=str(self.runs) if self.runs else "",
             pid=1 if running else 0,
+            stop_grace_s=grace_of(self.spec),
         )
 
     def says(self, question: str, now: float) -> bool:

@@ -65,6 +65,11 @@ class FakeRuntime:
         """End a container from outside, as the kernel might."""
         self._one(task_id, container).end(self._clock.monotonic(), Exit(code))
 
+    def interrupt(self, task_id: str, container: str = "") -> None:
+        """Stop a container from outside, as an engine shutdown does; it exits with code 0."""
+        ended = Exit(0, interrupted="it was stopped from outside the swarm")
+        self._one(task_id, container).end(self._clock.monotonic(), ended)
+
     def lose(self, task_id: str, container: str = "") -> None:
         """Let a container vanish, as when somebody removes it by hand."""
         one = self._one(task_id, container)

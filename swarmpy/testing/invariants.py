@@ -15,7 +15,12 @@ from swarmpy.core.pod import all_containers
 from swarmpy.core.requests import reservations_of
 from swarmpy.core.task_life import has_node, is_ended
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, UPDATE_ORDER_START_FIRST, TaskState
+from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_BIND,
+    MOUNT_TYPE_VOLUME,
+    UPDATE_ORDER_START_FIRST,
+    TaskState,
+)
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit

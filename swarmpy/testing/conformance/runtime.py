@@ -202,6 +202,13 @@ async def the_stop_signal_comes_before_force(bench: Bench) -> None:
     assert (await bench.runtime.wait(stubborn)).code == KILLED
 
 
+async def a_container_records_its_grace_period(bench: Bench) -> None:
+    task = bench.task(Behaviour())
+    task.spec.containers[0].stop_grace_s = 45
+    await bench.runtime.prepare(task, NOTHING)
+    assert (await bench.seen(task.id)).stop_grace_s == 45
+
+
 async def health_is_told_as_it_changes(bench: Bench) -> None:
     for check, healthy in (("passes", True), ("fails", False)):
         task_id = await bench.prepared(Behaviour(check=check))  # type: ignore[arg-type]
@@ -282,6 +289,7 @@ PROMISES: tuple[Promise, ...] = (
     who_waits_learns_of_the_end_at_once,
     who_waits_for_what_is_removed_is_told,
     the_stop_signal_comes_before_force,
+    a_container_records_its_grace_period,
     health_is_told_as_it_changes,
     health_ends_with_the_container,
     logs_can_be_chosen_and_followed,

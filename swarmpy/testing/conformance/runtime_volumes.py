@@ -29,4 +29,47 @@ async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> N
     assert await bench.runtime.inspect(tasks[1].id) is None, "it kept the volume"
 
 
-VOLUME_PROMISES: tuple[Promise, ...] = (a_volume_outlives_its_task_and_goes_only_when_asked,)
+async def removing_a_volume_kills_no_other_container_of_a_pod(bench: Bench) -> None:
+    volume = Volume(id=f"{bench.node_id}v", spec=VolumeSpec(name="data-db-0"))
+    volume.spec.scope = VOLUME_SCOPE_SLOT
+    pod = bench.task(Behaviour())
+    before = pod.spec.init_containers.add()
+    before.CopyFrom(bench.container(Behaviour(exit_code=0)))
+    before.name = "before"
+    before.mounts.add(source="data", target="/data")
+    pod.volumes["data"] = volume.id
+    await bench.runtime.prepare(pod, Dependencies({}, {}, {}, {"data": volume}))
+    await bench.runtime.start(pod.id, "main")
+    await refuses(WrongState, bench.runtime.remove_volume(volume))
+    assert (await bench.runtime.inspect_pod(pod.id))["main"].running
+    await bench.runtime.stop(pod.id, 0)
+    await bench.runtime.remove_volume(volume)
+
+
+async def running_containers_of_the_slot_with_the_same_volume_conflict(bench: Bench) -> None:
+    name = f"{bench.node_id}data"
+    volume = Volume(id=f"{bench.node_id}v", spec=VolumeSpec(name=name))
+    needs = Dependencies({}, {}, {}, {name: volume})
+    old, new, other_slot, other_service, no_volume = (bench.task(Behaviour()) for _ in range(5))
+    other_slot.slot, other_service.service_name = 2, "other"
+    for task in (old, new, other_slot, other_service):
+        task.spec.containers[0].mounts.add(source=name, target="/data")
+        task.volumes[name] = volume.id
+    for task in (old, new, other_slot, other_service, no_volume):
+        await bench.runtime.prepare(task, needs)
+    assert await bench.runtime.mount_conflicts(new.id) == [], "nothing runs yet"
+    await bench.runtime.start(old.id)
+    [conflict] = await bench.runtime.mount_conflicts(new.id)
+    assert (conflict.task_id, conflict.node_id, conflict.source) == (old.id, bench.node_id, name)
+    for task in (old, other_slot, other_service, no_volume):
+        assert await bench.runtime.mount_conflicts(task.id) == []
+    await bench.runtime.stop(old.id, 0)
+    assert await bench.runtime.mount_conflicts(new.id) == []
+    await bench.runtime.remove_volume(volume)
+
+
+VOLUME_PROMISES: tuple[Promise, ...] = (
+    a_volume_outlives_its_task_and_goes_only_when_asked,
+    removing_a_volume_kills_no_other_container_of_a_pod,
+    running_containers_of_the_slot_with_the_same_volume_conflict,
+)
