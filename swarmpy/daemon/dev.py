@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -264,5 +265,5 @@ def _take_down(nodes: list[_NodeProcess]) -> None:
         node.terminate()
     for node in nodes:
         node.wait()
-    for node in nodes:
-        node.wipe()
+    with ThreadPoolExecutor(len(nodes) or 1) as pool:  # grace periods overlap
+        list(pool.map(_NodeProcess.wipe, nodes))
