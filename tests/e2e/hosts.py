@@ -113,7 +113,7 @@ class Host:
         run("unshare", f"--mount={self._mounts}", "--propagation", "private", "sh", "-c",
             f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker")  # fmt: skip
 
-    def start_engine(self, timeout_s: float = 30) -> None:
+    def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
         """Start this host's dockerd and wait until it answers."""
         for stale in self._pid_files:
             stale.unlink(missing_ok=True)
@@ -132,7 +132,7 @@ class Host:
                 "--userland-proxy=false",
                 "--ip6tables=false",
                 "--log-level=warn",
-                "--live-restore=true",
+                f"--live-restore={str(live_restore).lower()}",
             ),
             self.root / "dockerd.log",
         )
@@ -153,6 +153,16 @@ class Host:
         """Kill this host's dockerd and what it runs containers by; they run on."""
         for file in self._pid_files:
             os.kill(int(file.read_text()), signal.SIGKILL)
+
+    def stop_engine(self, timeout_s: float = 120) -> None:
+        """Shut this host's dockerd down as systemd does; it removes its pid file last."""
+        pid_file = self._pid_files[0]
+        os.kill(int(pid_file.read_text()), signal.SIGTERM)
+        deadline = time.monotonic() + timeout_s
+        while pid_file.exists():
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"dockerd of {self.name} does not stop")
+            time.sleep(0.1)
 
     def pids(self) -> list[int]:
         """Return every process of this host: engine, shims, containers, and our own nodes."""

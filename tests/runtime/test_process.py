@@ -226,3 +226,15 @@ async def test_a_port_of_sctp_needs_a_kernel_that_has_it(
     monkeypatch.setattr(socket, "IPPROTO_SCTP", socket.IPPROTO_TCP)  # and one that each has
     [port] = (await runtime.start(wanted.id)).ports
     assert (port.protocol, port.target) == (PROTOCOL_SCTP, 132)
+
+
+async def test_a_host_shutdown_is_not_a_completion(runtime, tmp_path):
+    await started(runtime, shell("trap 'exit 0' TERM; echo up; while :; do sleep 1 & wait; done"))
+    while not await lines(runtime, "t1", tail=-1):
+        await asyncio.sleep(0.05)
+    run = TaskDirectory(tmp_path / "tasks" / "t1").started()
+    for pid in (run.supervisor, run.pid):
+        os.kill(pid, signal.SIGTERM)
+    ended = await runtime.wait("t1")
+    assert ended.code == 0
+    assert "host shutdown" in ended.interrupted
