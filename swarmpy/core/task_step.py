@@ -29,6 +29,7 @@ from swarmpy.core.step import (
     Wait,
     drained_ms,
     grace_of,
+    wait_for_mounts,
     wanted_stopped,
 )
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -104,7 +105,7 @@ def _before_start(task: Task, seen: Seen, now_ms: int) -> Step:
         return Nothing()
     if now_ms < task.start_after_ms:
         return Wait(task.start_after_ms)
-    return Start()
+    return wait_for_mounts(task, seen, now_ms) or Start()
 
 
 def _while_running(task: Task, seen: Seen, container: Container, now_ms: int) -> Step:
@@ -122,7 +123,7 @@ def _while_running(task: Task, seen: Seen, container: Container, now_ms: int) ->
 
 def _once_exited(seen: Seen, container: Container, ended: Exit, now_ms: int) -> Step:
     why = seen.failed or container.why_unhealthy
-    if why or ended.code or ended.oom_killed or ended.error:
+    if why or ended.code or ended.oom_killed or ended.error or ended.interrupted:
         return _report(seen, TASK_STATE_FAILED, now_ms, error=why or how_it_ended(ended))
     return _report(seen, TASK_STATE_COMPLETE, now_ms)
 
