@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import logging
+import os
 import re
+import threading
 from collections.abc import Mapping, MutableMapping
 from typing import Any, Final, TextIO
 
@@ -13,9 +16,52 @@ from swarmpy.errors import InvalidInput
 
 LEVEL_VARIABLE: Final = "SWARMPY_LOG"
 LEVELS: Final = ("debug", "info", "warning", "error")
+BACKLOG_BYTES: Final = 256 << 10
+"""Log output that is kept in memory while it cannot be written; later lines are dropped."""
 
 _SECRET: Final = re.compile(r"(^|_)(secret|token|password|key|key_pem|credentials?)$")
 _TOKEN_TEXT: Final = re.compile(r"SWMPY-1-\S+")
+
+
+class LogWriter:
+    """A structlog logger that never raises, so that a log file on a full disk stops nothing.
+
+    Lines that cannot be written are kept and written with the next event that can. The oldest are
+    kept, because they record how the failure began.
+    """
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+        self._backlog = bytearray()
+        self._lock = threading.Lock()
+
+    def msg(self, message: str) -> None:
+        """Write one line."""
+        line = f"{message}\n".encode(errors="backslashreplace")
+        with self._lock:
+            self._flush()
+            if len(self._backlog) < BACKLOG_BYTES:
+                self._backlog += line
+                self._flush()
+
+    debug = info = warning = error = critical = exception = msg
+
+    def _flush(self) -> None:
+        try:
+            while self._backlog:
+                del self._backlog[: self._write(bytes(self._backlog))]
+        except OSError:
+            return
+
+    def _write(self, data: bytes) -> int:
+        """Return how many bytes were written. A stream's own buffer would hide that number."""
+        try:
+            descriptor = self._stream.fileno()
+        except io.UnsupportedOperation:
+            self._stream.write(data.decode())
+            self._stream.flush()
+            return len(data)
+        return os.write(descriptor, data)
 
 
 def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
@@ -47,6 +93,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
             ),
             structlog.processors.JSONRenderer(),
         ]
+    writer = LogWriter(stream)
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,
@@ -57,7 +104,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
         wrapper_class=structlog.make_filtering_bound_logger(
             logging.getLevelNamesMapping()[name.upper()]
         ),
-        logger_factory=structlog.PrintLoggerFactory(stream),
+        logger_factory=lambda *_names: writer,
         cache_logger_on_first_use=False,
     )
 

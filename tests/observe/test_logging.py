@@ -1,5 +1,6 @@
 import io
 import json
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -87,3 +88,13 @@ def test_an_exception_is_logged_with_its_traceback_and_without_its_variables(
     assert "by 9" in stream.getvalue()
     assert "test_logging.py" in stream.getvalue()
     assert "swordfish" not in stream.getvalue()
+
+
+def test_events_that_cannot_be_written_raise_nothing_and_are_written_later(tmp_path):
+    with open("/dev/full", "w") as stream, (tmp_path / "log").open("w") as with_space:  # noqa: PTH123
+        configure(stream, {})
+        structlog.get_logger().error("while_full")
+        os.dup2(with_space.fileno(), stream.fileno())
+        structlog.get_logger().info("afterwards")
+    lines = (tmp_path / "log").read_text().splitlines()
+    assert [json.loads(line)["event"] for line in lines] == ["while_full", "afterwards"]
