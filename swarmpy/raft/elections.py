@@ -7,6 +7,9 @@ ignore candidates (stickiness), unless the leader itself sent them. A leader who
 not waited for as long as one that is silent: most likely its process is gone. If it is not,
 those whose links hold still hear it and refuse.
 Source: Ongaro 2014, sections 4.2.3 and 9.6.
+
+A member whose disk is full declines a leadership transfer and lets the others campaign first. It
+campaigns only if they elect nobody, since it may be the only member with a complete log.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from swarmpy.pb.raft_pb2 import (
 )
 from swarmpy.raft.adapter import Core, Role
 from swarmpy.raft.commit import quorum_size
+from swarmpy.raft.full_disk import FullDisk
 from swarmpy.raft.log import RaftLog
 from swarmpy.raft.replication import Send
 from swarmpy.raft.settings import RaftSettings
@@ -30,6 +34,8 @@ from swarmpy.raft.settings import RaftSettings
 NEVER = float("inf")
 AT_ONCE = float("-inf")
 """Tells the core to campaign in this very turn."""
+FULL_DISK_TIMEOUTS = 4
+"""Election timeouts that a member with a full disk skips before it campaigns."""
 
 
 class Elections:
@@ -37,10 +43,11 @@ class Elections:
 
     core: Core
 
-    def __init__(
+    def __init__(  # noqa: PLR0913, PLR0917 - dependencies are injected
         self,
         node_id: str,
         log: RaftLog,
+        full_disk: FullDisk,
         send: Send,
         rng: random.Random,
         settings: RaftSettings,
@@ -48,6 +55,7 @@ class Elections:
     ) -> None:
         self._node_id = node_id
         self._log = log
+        self._full_disk = full_disk
         self._send = send
         self._rng = rng
         self._settings = settings
@@ -62,6 +70,11 @@ class Elections:
         """Who would vote for this member; None while it does not ask."""
         self._voters: set[str] = set()
         self._sent_by_leader = False
+        self._skipped = 0
+        """Election timeouts skipped because of a full disk since a leader was last heard."""
+        self._polled: set[str] = set()
+        """Followers that answered the latest poll."""
+        self._poll_round = 0
 
     def timeout_s(self) -> float:
         """Return a random wait before the next election."""
@@ -85,6 +98,7 @@ class Elections:
     def heard_leader(self) -> None:
         """Take note of a frame from the leader of the current term."""
         self._heard_at = self._now()
+        self._skipped = 0
         self._granted = None
         self._sent_by_leader = False
 
@@ -102,8 +116,20 @@ class Elections:
         if self.core.election_at == NEVER:
             self.wait()
         self._doubt_lost_leader()
-        if AT_ONCE < self.core.election_at < self._now():
+        if not AT_ONCE < self.core.election_at < self._now():
+            return
+        if self._defers_to_others():
+            self._skipped += 1
+            self.wait()
+            self.core.forget_leader()
+        else:
             self._ask_all()
+
+    def _defers_to_others(self) -> bool:
+        if self._full_disk.blocks_log:
+            return True
+        is_alone = len(self._log.members) == 1
+        return self._full_disk.is_full and not is_alone and self._skipped < FULL_DISK_TIMEOUTS
 
     def _doubt_lost_leader(self) -> None:
         """Bring the election forward, once for each time that the leader's link breaks."""
@@ -142,7 +168,24 @@ class Elections:
                 self._send(peer, frame)
         self._campaign_with_quorum()
 
+    def poll_followers(self) -> set[str]:
+        """Ask which followers have disk space; the returned set grows as they answer.
+
+        The poll is a pre-vote request for the leader's own term. Every version refuses it and
+        changes no state, but a follower whose disk is full does not answer at all.
+        """
+        self._round += 1
+        self._granted, self._polled, self._poll_round = None, set(), self._round
+        request = RaftPreVoteRequest(round=self._round)
+        frame = RaftFrame(term=self.core.term, pre_vote_request=request).SerializeToString()
+        for peer in self._log.members:
+            if peer != self._node_id:
+                self._send(peer, frame)
+        return self._polled
+
     def pre_vote_reply(self, peer: str, reply: RaftPreVoteReply) -> None:
+        if reply.round == self._poll_round and peer in self._log.members:
+            self._polled.add(peer)
         if self._granted is None or reply.round != self._round or not reply.granted:
             return
         if peer in self._log.members:
@@ -157,7 +200,8 @@ class Elections:
 
     def timeout_now(self, peer: str) -> None:
         """Campaign because the leader itself wants to hand over."""
-        if peer == self.core.leader_id and self._node_id in self._log.members:
+        is_asked = peer == self.core.leader_id and self._node_id in self._log.members
+        if is_asked and self._full_disk.has_room():
             self._sent_by_leader = True
             self.core.hold_election_at(AT_ONCE)
 
@@ -190,9 +234,13 @@ class Elections:
 
     def pre_vote_request(self, peer: str, term: int, request: RaftPreVoteRequest) -> None:
         """Say whether this member would vote for a peer; nothing changes by it."""
+        is_poll = peer == self.core.leader_id and term == self.core.term
+        if is_poll and not self._full_disk.has_room():
+            return
         last = (self._log.last_term, self._log.last_index)
         granted = (
             not self.hears_leader()
+            and not self._full_disk.blocks_log
             and term > self.core.term
             and (request.last_term, request.last_index) >= last
         )

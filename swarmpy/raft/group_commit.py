@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 from collections.abc import Callable
 
 import structlog
 
 from swarmpy.raft.failures import Failures
+from swarmpy.raft.full_disk import is_out_of_space
 from swarmpy.raft.log import RaftLog
 
 log = structlog.get_logger()
@@ -57,6 +57,6 @@ class GroupCommit:
         try:
             self._log.tidy()
         except OSError as error:
-            if error.errno != errno.ENOSPC:
+            if not is_out_of_space(error):
                 raise
             log.warning("raft_log_not_tidied", error=str(error))

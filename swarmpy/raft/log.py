@@ -179,6 +179,11 @@ class RaftLog:
 
     # --- disk
 
+    @property
+    def has_unwritten(self) -> bool:
+        """Whether records are queued for `write_out`."""
+        return self._segments.has_waiting
+
     def write_out(self) -> bool:
         """Write what is queued; False when there was nothing. Raises OSError."""
         if not self._segments.has_waiting:

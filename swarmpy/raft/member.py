@@ -9,6 +9,7 @@ It awaits nothing and knows no tasks: `RaftNode` gives it turns and does the slo
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections import deque
 from collections.abc import Callable
@@ -49,6 +50,7 @@ class Member:
         node_id: str,
         raft_log: RaftLog,
         store: SnapshotStore,
+        full_disk: FullDisk,
         machine: StateMachine,
         network: PeerNetwork,
         rng: random.Random,
@@ -64,13 +66,14 @@ class Member:
         self._settings = settings
         self._now = now
         self._inbox: deque[tuple[str, bytes]] = deque()
-        self._full_disk = FullDisk()
+        self.full_disk = full_disk
+        self.leads_with_full_disk = asyncio.Event()
         self.log_ids = LogIds(node_id, raft_log)
         send = self.log_ids.marking(network.send)
-        self._elections = Elections(node_id, raft_log, send, rng, settings, self.now)
+        self.elections = Elections(node_id, raft_log, full_disk, send, rng, settings, self.now)
         self.core = Core(node_id, raft_log, self, settings)
-        self._elections.core = self.core
-        self.proposals = Proposals(raft_log, settings)
+        self.elections.core = self.core
+        self.proposals = Proposals(raft_log, full_disk, settings)
         self.reads = Reads(node_id, self.core, send)
         self.replication = Replication(raft_log, store, send, settings, self.now)
         self.voters = Voters(node_id, raft_log, self.core, self.replication, network)
@@ -80,7 +83,7 @@ class Member:
         self._follower = Follower(self.core, raft_log, send, incoming, on_snapshot)
         self._dispatch = Dispatch(
             self.core,
-            self._elections,
+            self.elections,
             self._follower,
             self.replication,
             self.reads,
@@ -107,7 +110,7 @@ class Member:
 
     def link_changed(self, peer: str, *, up: bool) -> None:
         self.replication.link_changed(peer, up=up)
-        self._elections.link_changed(peer, up=up)
+        self.elections.link_changed(peer, up=up)
 
     def install(self, leader: str, snapshot: Snapshot) -> None:
         """Become what a leader's snapshot says; it is durable here."""
@@ -150,24 +153,29 @@ class Member:
             self._receive(*self._inbox.popleft())
         if self.core.role is not Role.LEADER:
             self._write()  # first of all: a leader waits for it
-            with self._full_disk:
-                self._elections.tick()
+            with self.full_disk:
+                self.elections.tick()
         self._append_proposals()
         if self.core.commit():
             # Before what is committed is applied: followers wait for it.
             self.replication.send_new(self.core.term, self.core.commit_index)
-        with self._full_disk:
+        with self.full_disk:
             self.core.tick()
         self.voters.adopt()
         self._lead()
         self._write()
         self._follower.acknowledge()
         self.publish()
+        if self.full_disk.is_full:
+            self._watch_full_disk()
+
+    def _watch_full_disk(self) -> None:
+        if not self.full_disk.has_room() and self.core.role is Role.LEADER:
+            self.leads_with_full_disk.set()
 
     def _write(self) -> None:
-        with self._full_disk:
-            if self.log.write_out():
-                self._full_disk.has_room()
+        with self.full_disk:
+            self.log.write_out()
         if self.log.needs_sync:
             self._sync()
 
@@ -220,13 +228,13 @@ class Member:
         return self._now
 
     def election_timeout_s(self) -> float:
-        return self._elections.timeout_s()
+        return self.elections.timeout_s()
 
     def ask_for_vote(self, peer: str) -> None:
-        self._elections.ask_for_vote(peer)
+        self.elections.ask_for_vote(peer)
 
     def grant_vote(self, peer: str) -> None:
-        self._elections.grant_vote(peer)
+        self.elections.grant_vote(peer)
 
     def heartbeat(self) -> None:
         self.replication.heartbeat(self.core.term, self.core.commit_index)
@@ -251,7 +259,7 @@ class Member:
             self.voters.start_leading()
         elif was is Role.LEADER:
             self._end_lead()
-            self._elections.wait()
+            self.elections.wait()
 
     # --- inside
 
@@ -263,13 +271,14 @@ class Member:
         if not self.log_ids.believes(peer, heard.frame):
             return
         self.reachable.heard(peer, self._now)
-        with self._full_disk:
+        with self.full_disk:
             self._dispatch.receive(peer, heard)
         self.voters.adopt()
 
     def _append_proposals(self) -> None:
         if self.core.role is Role.LEADER and self.proposals.has_more:
-            self.proposals.append_group(self.core.term)
+            with self.full_disk:
+                self.proposals.append_group(self.core.term)
             self.voters.adopt()
 
     def _lead(self) -> None:

@@ -17,7 +17,9 @@ from swarmpy.errors import InvalidInput, NotLeader, StorageCorrupt, SwarmPyError
 from swarmpy.raft.adapter import Role
 from swarmpy.raft.commands import addresses_of, transaction
 from swarmpy.raft.failures import Failures
+from swarmpy.raft.full_disk import FullDisk
 from swarmpy.raft.group_commit import GroupCommit
+from swarmpy.raft.handover import Handover
 from swarmpy.raft.log import RaftLog
 from swarmpy.raft.member import Member
 from swarmpy.raft.membership import Membership
@@ -54,7 +56,10 @@ class RaftNode:
         rng: random.Random,
         sealing: Sealing,
         settings: RaftSettings | None = None,
+        *,
+        hostname: str = "",
     ) -> None:
+        """`hostname` identifies this node in errors and log events, next to its id."""
         self._node_id = node_id
         self._machine = machine
         self._network = network
@@ -73,6 +78,9 @@ class RaftNode:
                 sealing,
                 self._settings.log_ahead_bytes,
             )
+        )
+        self._full_disk = FullDisk(
+            node_id, hostname, disk, directory, self._log, self._settings, clock.monotonic
         )
         self._untold = asyncio.Event()
         self._failures = Failures()
@@ -98,6 +106,7 @@ class RaftNode:
             self._node_id,
             self._log,
             self._store,
+            self._full_disk,
             self._machine,
             self._network,
             self._rng,
@@ -110,6 +119,7 @@ class RaftNode:
             self._member, self._store, self._clock, self._settings, self._turns.soon
         )
         self._membership = Membership(self._member, self._proposed, self._clock, self._settings)
+        self._handover = Handover(self._member, self._clock, self._settings)
         self._network.set_handlers(self._on_frames, self._on_link)
         await self._network.start()
         self._member.begin(snapshot)
@@ -129,6 +139,7 @@ class RaftNode:
                 tasks.create_task(self._tick())
                 tasks.create_task(self._tell_the_rest())
                 tasks.create_task(self._snapshots.run())
+                tasks.create_task(self._handover.run())
                 tasks.create_task(self._membership.note_log_ids())
         except BaseExceptionGroup as failures:
             raise self._first(failures) from failures
@@ -189,7 +200,7 @@ class RaftNode:
         await self._membership.remove(node_id)
 
     async def transfer_leadership(self) -> None:
-        await self._membership.transfer()
+        await self._handover.transfer()
 
     # --- inside
 

@@ -26,6 +26,9 @@ class Progress:
     told_commit: int = 0
     sent_at: float = -math.inf
     """When it was sent entries last, in monotonic seconds."""
+    stalled_since: float | None = None
+    """Since when it has answered without storing the entries that it was sent."""
+    stall_reported: bool = False
     place: tuple[int, float] = (0, 0.0)
     """Of two followers, lower for the one that holds more, or held as much sooner."""
 
@@ -41,6 +44,7 @@ class Progress:
         """Note that the follower holds everything up to `index` durably."""
         if index > self.match_index:
             self.match_index, self.place = index, (-index, now)
+            self.stalled_since, self.stall_reported = None, False
         self.next_index = max(self.next_index, self.match_index + 1)
         self.probing = False
         while self.waiting and self.waiting[0] <= self.match_index:
@@ -63,4 +67,5 @@ class Progress:
     def start_probing(self) -> None:
         """Begin anew after what was last acknowledged, e.g. when a connection was lost."""
         self.probing = True
+        self.stalled_since = None
         self.waiting.clear()

@@ -9,12 +9,12 @@ propose ──> queue ──(a turn)──> appended ──(majority durable, ap
 from __future__ import annotations
 
 import asyncio
-import errno
 from collections import deque
 from typing import TypeAlias
 
-from swarmpy.errors import NotLeader, OutcomeUnknown, StorageFull
+from swarmpy.errors import NotLeader, OutcomeUnknown
 from swarmpy.raft.commands import numbered
+from swarmpy.raft.full_disk import FullDisk, is_out_of_space
 from swarmpy.raft.log import RaftLog
 from swarmpy.raft.settings import RaftSettings
 
@@ -25,11 +25,12 @@ _Proposal: TypeAlias = tuple[bytes, asyncio.Future[int]]
 class Proposals:
     """Every proposal ends: applied, refused, or of unknown outcome."""
 
-    def __init__(self, log: RaftLog, settings: RaftSettings) -> None:
+    def __init__(self, log: RaftLog, full_disk: FullDisk, settings: RaftSettings) -> None:
         self.paused = False
         """Nothing new is appended while the lead is being handed over."""
         self._loop = asyncio.get_running_loop()
         self._log = log
+        self._full_disk = full_disk
         self._settings = settings
         self._queue: deque[_Proposal] = deque()
         self._appended: dict[int, asyncio.Future[int]] = {}
@@ -70,7 +71,7 @@ class Proposals:
         """Append what waits, up to a limit, and write it.
 
         With a full disk nothing stays appended and all of the group are refused: nothing
-        has been sent to anybody yet. Raises OSError for anything but a full disk.
+        has been sent to anybody yet. Raises OSError, also for a full disk.
         """
         if self.paused or not self._queue:
             return
@@ -82,13 +83,14 @@ class Proposals:
         try:
             self._log.write_out()
         except OSError as error:
-            if error.errno != errno.ENOSPC:
+            if not is_out_of_space(error):
                 raise
             last_index = self._log.last_index
             self._log.take_back_from(first_index)
             for index in range(first_index, last_index + 1):
-                _fail(self._appended.pop(index), _storage_full())
+                _fail(self._appended.pop(index), self._full_disk.error())
             self._tell_room()
+            raise
 
     def applied(self, first_index: int, last_index: int) -> None:
         """Tell whoever proposed one of these entries that it is applied."""
@@ -128,13 +130,6 @@ class Proposals:
 def _fail(waiting: asyncio.Future[int], error: Exception) -> None:
     if not waiting.done():
         waiting.set_exception(error)
-
-
-def _storage_full() -> StorageFull:
-    return StorageFull(
-        "this manager's disk is full; nothing was written",
-        remedy="free space under its data directory; writes resume by themselves",
-    )
 
 
 def _outcome_unknown() -> OutcomeUnknown:

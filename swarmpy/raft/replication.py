@@ -165,11 +165,30 @@ class Replication:
             return False
         if reply.success:
             progress.matched(reply.match_index, self._now())
+            if progress.waiting:
+                self._report_stall(peer, progress)
         elif not progress.rejected(reply) and reply.next_index <= progress.match_index:
             self._report_loss(peer, progress)
         if progress.snapshot is not None and progress.match_index >= progress.snapshot.index:
             progress.snapshot = None
         return True
+
+    def _report_stall(self, peer: str, progress: Progress) -> None:
+        """Warn once about a follower that answers but stores nothing. Its own log may be on the
+        full disk, so this can be the only record.
+        """
+        if progress.stalled_since is None:
+            progress.stalled_since = self._now()
+        stalled_s = self._now() - progress.stalled_since
+        if stalled_s >= self._settings.stall_warning_s and not progress.stall_reported:
+            progress.stall_reported = True
+            voter = self._log.members.get(peer)
+            log.warning(
+                "raft_follower_stalled",
+                peer=peer,
+                address=voter.address if voter else "",
+                reason="it answers but stores no entries: its disk is full or very slow",
+            )
 
     @staticmethod
     def _report_loss(peer: str, progress: Progress) -> None:

@@ -76,6 +76,12 @@ class RaftSettings:
     is durable sooner. Raised: the sync that makes them durable takes longer (1 ms for each MiB);
     lowered: it is needed more often."""
 
+    space_check_s: float = 0.5
+    """Time between two probes for free space while the disk is full. Raised: a member is a
+    candidate again later after space was freed."""
+    stall_warning_s: float = 3.0
+    """How long a follower may answer without storing entries before the leader logs a warning."""
+
     catch_up_s: float = 60.0
     """How long a new member may take to get the log before it is refused, and a follower to
     install a snapshot before it is sent again. Raised: a change of members that goes wrong

@@ -6,11 +6,11 @@ Taking one is a cheap cut of the state; its bytes are made, sealed and written i
 from __future__ import annotations
 
 import asyncio
-import errno
 from collections.abc import Callable
 
 import structlog
 
+from swarmpy.raft.full_disk import is_out_of_space
 from swarmpy.raft.member import Member
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.snapshot_file import Snapshot
@@ -69,18 +69,23 @@ class SnapshotWriter:
                 await self._write_received()
                 await self._write_own()
             except OSError as error:
-                if error.errno != errno.ENOSPC:
+                if not is_out_of_space(error):
                     raise
                 log.warning("raft_snapshot_not_written", error=str(error))
                 self._own_is_due = False
+                if self._received is not None:
+                    # The leader would send it again only after catch_up_s.
+                    await self._clock.sleep(self._settings.election_max_s)
+                    self._work.set()
 
     async def _write_received(self) -> None:
         if self._received is None:
             return
-        leader, snapshot = self._received
-        self._received = None
+        leader, snapshot = received = self._received
         if snapshot.index > self._store.index:
             await self._store.save(snapshot, self._member.log.file_number)
+        if self._received is received:
+            self._received = None
         self._member.install(leader, snapshot)
         self._wake()
 

@@ -217,13 +217,16 @@ def test_tasks_run_on_while_no_manager_can_be_reached() -> None:
     in_a_swarm(scenario)
 
 
-def test_a_full_disk_of_the_leader_refuses_writes_and_says_so() -> None:
+def test_a_leader_with_a_full_disk_refuses_a_write_and_is_replaced() -> None:
     async def scenario(swarm: Swarm) -> None:
-        swarm.fill_disk(leader_of(swarm))
+        full = leader_of(swarm)
+        swarm.fill_disk(full)
         with pytest.raises(StorageFull, match="disk is full"):
             await create(swarm, 1)
-        swarm.free_disk(leader_of(swarm))
+        await swarm.run_for(1)
+        assert leader_of(swarm) != full
         await create(swarm, 1)
+        swarm.free_disk(full)
 
     in_a_swarm(scenario)
 

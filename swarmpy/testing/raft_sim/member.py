@@ -45,6 +45,7 @@ SETTINGS = RaftSettings(
     snapshot_chunk_bytes=150,
     segment_bytes=1500,
     log_ahead_bytes=700,
+    space_check_s=0.15,
     catch_up_s=1.5,
     inbox_frames=64,
 )

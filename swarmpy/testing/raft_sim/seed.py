@@ -18,6 +18,8 @@ from swarmpy.testing.virtual_loop import Deadlock, run
 TROUBLE_S = 8.0
 CLIENTS = 4
 TRIES = 20
+HANDOVER_S = 2.0
+"""Time for a leader with a full disk to be replaced, when nothing else is wrong."""
 
 
 def run_raft_seed(seed: int, *, trouble_s: float = TROUBLE_S) -> Outcome:
@@ -83,6 +85,7 @@ async def _judge(quorum: Quorum, clients: Clients, operators: Operators) -> None
     if not await _works(quorum, clients, operators):
         quorum.story.blame("no quorum settled and served after all trouble had passed")
         return
+    await _survives_full_leader(quorum, clients)
     quorum.judge.compare_logs(quorum.nodes)
     for wrong in quorum.judge.lost():
         quorum.story.blame(wrong)
@@ -90,6 +93,28 @@ async def _judge(quorum: Quorum, clients: Clients, operators: Operators) -> None
     if wrong:
         quorum.story.blame(wrong)
     quorum.story.tell("JUDGED", operations=len(clients.history), **quorum.judge.counts)
+
+
+async def _survives_full_leader(quorum: Quorum, clients: Clients) -> None:
+    """Fill the leader's disk: another member must take over, and the full one catch up later."""
+    full = quorum.leader()
+    if full is None or full.node is None or len(full.node.members()) < 3:
+        return
+    quorum.story.tell("FULL", member=full.name)
+    full.disk.fill()
+    loop = asyncio.get_running_loop()
+    while full.leads and await clients.use_all(full):
+        pass  # these writes fit into the preallocated part of the log file
+    end_s = loop.time() + HANDOVER_S
+    leader = quorum.leader()
+    while leader in {None, full} and loop.time() < end_s:
+        await asyncio.sleep(0.05)
+        leader = quorum.leader()
+    if leader is None or leader is full or not await clients.use_all(leader):
+        quorum.story.blame(f"writes did not resume after the disk of {full.name} filled up")
+    full.disk.free()
+    if await quorum.settled() is None:
+        quorum.story.blame(f"{full.name} did not catch up after its disk had space again")
 
 
 async def _works(quorum: Quorum, clients: Clients, operators: Operators) -> bool:
