@@ -1,4 +1,4 @@
-"""Changes who votes, one member at a time, and hands over the lead.
+"""Changes who votes, one member at a time.
 
     add:     teach ──> caught up ──> entry with the new members ──> committed
     remove:  entry without it ──> committed ──> teach until it knows ──> let go
@@ -99,29 +99,6 @@ class Membership:
             finally:
                 self._member.voters.stop_teaching(node_id)
 
-    async def transfer(self) -> None:
-        """Hand the lead to the most up-to-date follower.
-
-        Raises:
-            Unavailable: none could take it; this member leads on.
-        """
-        member = self._leading()
-        member.proposals.paused = True
-        try:
-            limit_s = self._settings.election_min_s
-            if await self._until(self._someone_has_all, limit_s):
-                successor = member.replication.most_advanced(member.log.members)
-                if successor is not None:
-                    member.replication.hand_over(successor, member.core.term)
-                    await self._until(lambda: not self._leads(), self._settings.election_max_s)
-        finally:
-            member.proposals.paused = False
-        if self._leads():
-            raise Unavailable(
-                "no other manager could take over the lead",
-                remedy="look at the other managers, then repeat the command",
-            )
-
     async def note_log_ids(self) -> None:
         """Put into the membership whose log ids are lacking there, until cancelled: of first
         members, and of those that joined before logs had ids.
@@ -177,13 +154,6 @@ class Membership:
     def _knows(self, node_id: str, index: int) -> bool:
         progress = self._member.replication.progress.get(node_id)
         return progress is None or progress.match_index >= index
-
-    def _someone_has_all(self) -> bool:
-        successor = self._member.replication.most_advanced(self._member.log.members)
-        if successor is None:
-            return False
-        held = self._member.replication.durable()[successor]
-        return held == self._member.log.last_index
 
     def _leads(self) -> bool:
         return self._member.core.role is Role.LEADER
