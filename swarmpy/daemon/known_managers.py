@@ -5,9 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+import structlog
+
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
 from swarmpy.seams import Disk, GossipPicture
+
+log = structlog.get_logger()
 
 
 class KnownManagers:
@@ -59,7 +63,10 @@ class KnownManagers:
         known = self._read()
         if api_addresses and list(known.api_addresses) != list(api_addresses):
             members = {one.node_id: one.raft_address for one in known.members}
-            self.replace(api_addresses, members)
+            try:
+                self.replace(api_addresses, members)
+            except OSError as error:  # the next session brings the list again
+                log.warning("managers_not_saved", path=str(self._path), error=str(error))
 
     def _read(self) -> JoinResponse:
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import socket
 from collections.abc import Callable
 
 import grpc
@@ -91,6 +92,7 @@ class ManagerPart:
             clock,
             rng,
             self._sealing,
+            hostname=settings.hostname or socket.gethostname(),
         )
         self._raft = ConsensusThread(self._node, self._side)
         self._store.connect(self._raft.propose)
