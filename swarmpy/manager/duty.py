@@ -11,6 +11,9 @@ from swarmpy.seams import Clock
 
 log = structlog.get_logger()
 
+FULL_DISK_RETRY_S = 1.0
+"""Delay before a leader's duty repeats a write that was refused because the disk is full."""
+
 
 async def repeat(
     look: Callable[[], Awaitable[None]], clock: Clock, every_s: float, hindered: str

@@ -9,8 +9,9 @@ from collections.abc import Coroutine, Iterable, Iterator, Sequence
 from typing import ClassVar
 
 from swarmpy.core.actions import ACTIONS_AT_ONCE, Action, Decision
-from swarmpy.errors import Conflict, OutcomeUnknown
+from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull
 from swarmpy.ids import IdSource
+from swarmpy.manager.duty import FULL_DISK_RETRY_S
 from swarmpy.manager.perform import perform
 from swarmpy.seams import Clock
 from swarmpy.store.editor import Editor
@@ -117,6 +118,9 @@ class ControlLoop(ABC):
                     self._set_alarm(key, decision.look_again_ms, now_ms)
         except (Conflict, OutcomeUnknown):
             self._due.update(dict.fromkeys(decided))
+        except StorageFull:
+            self._due.update(dict.fromkeys(decided))
+            await self._clock.sleep(FULL_DISK_RETRY_S)
 
     def _fitting(self, tx: Editor, key: str, decision: Decision) -> Iterator[Action]:
         """Yield actions until large rows have filled the transaction; then the key stays due."""
