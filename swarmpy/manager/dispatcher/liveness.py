@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import structlog
 
-from swarmpy.errors import Conflict
+from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.dispatcher.roster import Roster
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.seat import Seat
@@ -72,7 +72,7 @@ class Liveness:
             await self._seat.clock.sleep(period_s / 2)
             try:
                 await self.look(period_s)
-            except Conflict:
+            except (Conflict, StorageFull):
                 continue
 
     async def look(self, period_s: float) -> None:

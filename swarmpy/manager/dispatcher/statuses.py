@@ -15,8 +15,9 @@ import structlog
 
 from swarmpy.core.pod_events import pod_events
 from swarmpy.core.task_life import may_become
-from swarmpy.errors import Conflict
+from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.duty import FULL_DISK_RETRY_S
 from swarmpy.manager.image_pins import pin
 from swarmpy.manager.perform import perform
 from swarmpy.manager.seat import Seat
@@ -73,6 +74,10 @@ class Statuses:
                         write_status(self._seat, tx, *rest.popleft())
                         if tx.is_full:
                             break
+        except StorageFull:
+            await self._seat.clock.sleep(FULL_DISK_RETRY_S)
+            self._wake.set()
+            return
         except Conflict:
             self._wake.set()
             return
