@@ -73,6 +73,8 @@ class Client(
             shown = await asyncio.to_thread(_identity, identity)
             connection = Connection(where.targets, lambda address: channel_to(address, shown))
         await connection.open()
+        if not isinstance(where, LocalSocket):
+            await connection.discover()
         return cls(connection)
 
     async def close(self) -> None:

@@ -3,18 +3,21 @@
 A read is asked again whenever the managers were not available. A write is sent again only
 when the failure says that nothing was written: no connection was made, or the manager that
 was asked does not lead. Every other broken write is `OutcomeUnknown`: look, then decide.
+
+A manager that stops responding is replaced by another one: see link.py.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 import grpc
 
-from swarmpy.client.dialing import Dial, reachable
+from swarmpy.client.dialing import Dial
+from swarmpy.client.link import Link
 from swarmpy.errors import (
     DaemonUnreachable,
     EngineUnavailable,
@@ -24,8 +27,9 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
+from swarmpy.pb.control_pb2 import ListNodesRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub
-from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire, leaves_outcome_open
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
@@ -42,6 +46,8 @@ CALL_S = 30.0
 """How long one call may take; a group commit on a slow disk takes well under a second."""
 PATIENCE_S = 15.0
 """How long a call is tried again: an election takes less."""
+DISCOVER_S = 1.0
+"""How long connecting waits for the list of managers."""
 FIRST_DELAY_S = 0.05
 LAST_DELAY_S = 2.0
 
@@ -82,7 +88,9 @@ class Connection:
         self._patience_s = patience_s
         self._metadata = tuple(metadata)
         self._address = addresses[0]
-        self._channel: grpc.aio.Channel | None = None
+        self._link: Link | None = None
+        self._links: set[Link] = set()
+        """The current link, and earlier ones that still carry calls."""
         self._reached = False
 
     # --- calls
@@ -91,17 +99,35 @@ class Connection:
         """Connect to the first address that answers. Raises DaemonUnreachable."""
 
         async def once() -> None:
-            await self._stub()
+            async with self._connected():
+                pass
 
         await self._persist(once, nothing_was_written)
+
+    async def discover(self) -> None:
+        """Add the swarm's other managers to the addresses to fail over to, if they can be listed.
+
+        Never raises: an account may lack the permission, and the swarm may have no leader.
+        """
+        with suppress(SwarmPyError):
+            async with self._connected() as link:
+                with errors_from_the_wire():
+                    listed = await ControlStub(link.channel).ListNodes(
+                        ListNodesRequest(), timeout=DISCOVER_S, metadata=self._metadata
+                    )
+            found = [node.manager.api_address for node in listed.nodes]
+            self._addresses = tuple(dict.fromkeys([*self._addresses, *filter(None, found)]))
 
     async def read(self, pick: Unary[Q, A], request: Q) -> A:
         """Return the answer. Raises what the manager raised, or Unavailable after a while."""
 
         async def once() -> A:
-            stub = await self._stub()
-            with errors_from_the_wire():
-                return await pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
+            async with self._connected() as link:
+                call = pick(ControlStub(link.channel))
+                with errors_from_the_wire():
+                    return await link.receive(
+                        call(request, timeout=CALL_S, metadata=self._metadata)
+                    )
 
         return await self._persist(once, may_pass)
 
@@ -109,16 +135,17 @@ class Connection:
         """Return the answer to a call that changes something; it happens at most once.
 
         Raises:
-            OutcomeUnknown: the connection broke before the answer; it may have happened.
+            OutcomeUnknown: the connection broke or timed out before the answer; it may have
+                happened.
         """
 
         async def once() -> A:
-            stub = await self._stub()
-            try:
-                with errors_from_the_wire():
-                    return await pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
-            except Unavailable as error:
-                raise _after_sending(error) from error
+            async with self._connected(verified=True) as link:
+                call = pick(ControlStub(link.channel))
+                with _errors_after_sending():
+                    return await link.receive(
+                        call(request, timeout=CALL_S, metadata=self._metadata)
+                    )
 
         return await self._persist(once, nothing_was_written)
 
@@ -128,7 +155,7 @@ class Connection:
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(request, metadata=self._metadata)
 
-        async with aclosing(self._open(begin, may_pass)) as items:
+        async with aclosing(self._open(begin, repeatable=True)) as items:
             async for item in items:
                 yield item
 
@@ -140,43 +167,45 @@ class Connection:
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(frames(), metadata=self._metadata)
 
-        async with aclosing(self._open(begin, nothing_was_written)) as items:
+        async with aclosing(self._open(begin, repeatable=False)) as items:
             async for item in items:
                 yield item
 
     async def close(self) -> None:
-        """Drop the channel; calls under way are cancelled. May be called twice."""
-        channel, self._channel = self._channel, None
-        if channel is not None:
-            await channel.close(None)
+        """Drop the channels; calls under way are cancelled. May be called twice."""
+        links, self._links, self._link = self._links, set(), None
+        for link in links:
+            await link.close()
 
     # --- how
 
     async def _open(
-        self,
-        begin: Callable[[ControlAsyncStub], Stream[Q, A]],
-        again: Callable[[SwarmPyError], bool],
+        self, begin: Callable[[ControlAsyncStub], Stream[Q, A]], *, repeatable: bool
     ) -> AsyncGenerator[A, None]:
-        calls: list[Stream[Q, A]] = []
+        async def attempt() -> AsyncGenerator[A, None]:
+            async with self._connected(verified=not repeatable) as link:
+                call = begin(ControlStub(link.channel))
+                items = aiter(call)
+                try:
+                    with errors_from_the_wire() if repeatable else _errors_after_sending():
+                        item = await link.receive(anext(items, None))
+                    while item is not None:
+                        yield item
+                        with errors_from_the_wire():
+                            item = await link.receive(anext(items, None))
+                finally:
+                    call.cancel()
 
-        async def once() -> tuple[AsyncIterator[A], A | None]:
-            stub = await self._stub()
-            calls.append(begin(stub))
-            items = aiter(calls[-1])
-            with errors_from_the_wire():
-                return items, await anext(items, None)
+        async def once() -> tuple[AsyncGenerator[A, None], A | None]:
+            items = attempt()
+            return items, await anext(items, None)
 
-        try:
-            items, first = await self._persist(once, again)
-            if first is None:
-                return
-            yield first
-            with errors_from_the_wire():
+        items, first = await self._persist(once, may_pass if repeatable else nothing_was_written)
+        async with aclosing(items):
+            if first is not None:
+                yield first
                 async for item in items:
                     yield item
-        finally:
-            for call in calls:
-                call.cancel()
 
     async def _persist(
         self, once: Callable[[], Awaitable[R]], again: Callable[[SwarmPyError], bool]
@@ -185,51 +214,74 @@ class Connection:
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + self._patience_s
         for tries, delay_s in enumerate(delays(), start=1):
+            address = self._address
             try:
                 return await once()
             except SwarmPyError as error:
+                if address == self._address:  # otherwise a concurrent call has moved on already
+                    self._address = self._next_address(error)
                 pointless = not self._reached and tries >= len(self._addresses)
                 if not again(error) or pointless or loop.time() + delay_s > give_up_at:
                     raise
-                await self._turn(error)
             await asyncio.sleep(delay_s)
         raise AssertionError("delays() has no end")
 
-    async def _turn(self, error: SwarmPyError) -> None:
-        """Call somebody else next: the leader that was named, or the next address."""
+    def _next_address(self, error: SwarmPyError) -> str:
+        """Return whom to call after an error: the leader that it names, or the next manager."""
         local = self._address.startswith("unix:")
         if isinstance(error, NotLeader) and error.leader and not local:
-            await self._move_to(error.leader)
-        elif isinstance(error, DaemonUnreachable):
+            return error.leader
+        if isinstance(error, DaemonUnreachable | NoLeader):
             known = self._addresses
             at = known.index(self._address) if self._address in known else -1
-            await self._move_to(known[(at + 1) % len(known)])
+            return known[(at + 1) % len(known)]
+        return self._address
 
-    async def _move_to(self, address: str) -> None:
-        if address != self._address:
+    def _fail_over(self, link: Link, address: str) -> None:
+        if link.address == self._address:
             self._address = address
-            await self.close()
 
-    async def _stub(self) -> ControlAsyncStub:
-        """Return a stub on a channel that is connected. Raises DaemonUnreachable."""
-        if self._channel is None:
-            self._channel = self._dial(self._address)
-        channel = self._channel
+    @asynccontextmanager
+    async def _connected(self, *, verified: bool = False) -> AsyncIterator[Link]:
+        """Provide a connected link for one call. `verified`: if the link has been idle, check
+        first that the manager responds, so that a write is not sent to a frozen one.
+
+        Raises:
+            DaemonUnreachable: nothing was sent.
+        """
+        link = self._link
+        if link is None or link.address != self._address or link.is_lost:
+            link = Link(self._address, self._dial, lambda: self._addresses, self._fail_over)
+            self._link = link
+            self._links.add(link)
         try:
-            await reachable(channel, self._address)
-        except DaemonUnreachable:
-            if self._channel is channel:
-                await self.close()
-            raise
-        self._reached = True
-        return ControlStub(channel)
+            with link.in_use():
+                await link.connect(verified=verified)
+                self._reached = True
+                yield link
+        finally:
+            await self._close_unused()
+
+    async def _close_unused(self) -> None:
+        """Close earlier links once their calls have ended; closing would cancel those calls."""
+        for link in list(self._links):
+            if link.is_idle and (link is not self._link or link.is_lost):
+                self._links.discard(link)
+                await link.close()
 
 
-def _after_sending(error: Unavailable) -> SwarmPyError:
-    """Return what a broken call means once its request may have left: perhaps it happened."""
-    if type(error) in {Unavailable, DaemonUnreachable}:
-        return OutcomeUnknown(
-            f"the connection broke before the answer came: {error.message}",
-            remedy="it may have happened: look, and repeat the command if it did not",
-        )
-    return error
+@contextmanager
+def _errors_after_sending() -> Iterator[None]:
+    """Like `errors_from_the_wire`, for a request that changes something and may have arrived."""
+    try:
+        with errors_from_the_wire():
+            yield
+    except SwarmPyError as error:
+        cause = error.__cause__
+        is_open = isinstance(cause, grpc.aio.AioRpcError) and leaves_outcome_open(cause)
+        if is_open or type(error) in {Unavailable, DaemonUnreachable}:
+            raise OutcomeUnknown(
+                f"the call ended before the answer came: {error.message}",
+                remedy="it may have happened: look, and repeat the command if it did not",
+            ) from error
+        raise

@@ -5,6 +5,9 @@
 
 The mark makes loops impossible: a manager that is asked with it never forwards. Callers are
 let in before anything is forwarded, because the leader sees the follower's certificate.
+
+A forwarded call is abandoned when Raft has given up on its leader and no longer hears from it.
+A frozen leader keeps its connections open, so the call would otherwise wait for its deadline.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from swarmpy.manager.permission import require_control
 from swarmpy.manager.rights import let_in
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Behaviour, Caller, Context, Ground, Method, Send, answer_on
-from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY, error_of
+from swarmpy.rpc.errors_on_the_wire import error_of, leaves_outcome_open
 from swarmpy.rpc.peer import Peer
 from swarmpy.seams import Transport
 
@@ -35,6 +38,9 @@ HERE = ""
 RETRY_S = 0.05
 CONNECT_S = 1.0
 """How long a leader may take to be connected to."""
+LOST_CHECK_S = 0.25
+LOST_CHECKS = 4
+"""Consecutive checks that must find the leader deposed and silent before a call is abandoned."""
 
 
 class ControlGate:
@@ -87,12 +93,24 @@ class ControlGate:
                 send: Send = caller.send
                 if account_id:
                     request, send = await let_in(self._seat, account_id, method, request, send)
-                return await answer_on(self._ground(), method, request, send)
+                return await self._answer_here(method, request, send, caller)
             except NotLeader:
                 done = caller.was_answered or method.streams_request or not may_forward
                 if done or self._seat.clock.monotonic() >= give_up_at:
                     raise
             await self._seat.clock.sleep(RETRY_S)
+
+    async def _answer_here(
+        self, method: Method, request: Any, send: Send, caller: Caller
+    ) -> bytes | None:
+        ground = self._ground()
+        try:
+            return await answer_on(ground, method, request, send)
+        except NotLeader as error:
+            if method.streams_request and not caller.was_answered:
+                # After NotLeader the client would run the command again; it may have started.
+                raise self._leader_gone(method) from error
+            raise
 
     async def _leader(self, give_up_at: float, *, may_forward: bool) -> str:
         """Return the leader's address, or HERE; wait while there is none.
@@ -126,23 +144,45 @@ class ControlGate:
         context: Context,
         account_id: str,
     ) -> bytes | None:
+        leader_id = self._seat.consensus.leadership.leader_id
         make = await self._multicallable(method, leader)
         call = make(
             request,
             metadata=((FORWARDED, self._seat.node_id), (FOR_ACCOUNT, account_id)),
             timeout=context.time_remaining(),
         )
+        result: bytes | None = None
+
+        async def relay() -> None:
+            nonlocal result
+            try:
+                if not method.streams_answer:
+                    result = await call
+                    return
+                answers: AsyncIterator[bytes] = call
+                async for answer in answers:
+                    await caller.send(answer)
+            except grpc.aio.AioRpcError as error:
+                raise self._meaning(method, error) from error
+
         try:
-            if not method.streams_answer:
-                return await call  # type: ignore[no-any-return]
-            answers: AsyncIterator[bytes] = call
-            async for answer in answers:
-                await caller.send(answer)
-        except grpc.aio.AioRpcError as error:
-            raise self._meaning(method, error) from error
+            await until_first_ends(relay(), self._until_lost(method, leader_id))
         finally:
             call.cancel()
-        return None
+        return result
+
+    async def _until_lost(self, method: Method, leader_id: str | None) -> None:
+        """Raise once the leader is deposed and silent. A deposed leader that is still heard ends
+        the call itself, and knows whether a write was applied.
+        """
+        consensus, failed = self._seat.consensus, 0
+        while failed < LOST_CHECKS:
+            await self._seat.clock.sleep(LOST_CHECK_S)
+            is_alive = consensus.leadership.leader_id == leader_id or (
+                leader_id in consensus.reachable()
+            )
+            failed = 0 if is_alive else failed + 1
+        raise self._leader_gone(method)
 
     async def _multicallable(self, method: Method, leader: str) -> Callable[..., Any]:
         """Return what calls `method` at the leader.
@@ -174,9 +214,12 @@ class ControlGate:
 
     def _meaning(self, method: Method, error: grpc.aio.AioRpcError) -> SwarmPyError:
         """Say what a failed forwarding means: a broken connection leaves writes in doubt."""
-        trailing: Any = error.trailing_metadata() or ()
-        if DETAILS_KEY in dict(trailing) or error.code() != grpc.StatusCode.UNAVAILABLE:
-            return error_of(error)
+        is_broken = error.code() == grpc.StatusCode.UNAVAILABLE or not method.only_reads
+        if is_broken and leaves_outcome_open(error):
+            return self._leader_gone(method)
+        return error_of(error)
+
+    def _leader_gone(self, method: Method) -> SwarmPyError:
         if method.only_reads:
             return NotLeader.ask(self._seat.leader_address())
         return OutcomeUnknown(

@@ -40,6 +40,15 @@ _CLASS_OF_STATUS: Final[dict[grpc.StatusCode, type[SwarmPyError]]] = {
     grpc.StatusCode.RESOURCE_EXHAUSTED: InvalidInput,
 }
 """For statuses without details: gRPC itself made them."""
+_IN_TRANSIT: Final = frozenset(
+    {
+        grpc.StatusCode.UNAVAILABLE,
+        grpc.StatusCode.CANCELLED,
+        grpc.StatusCode.DEADLINE_EXCEEDED,
+        grpc.StatusCode.INTERNAL,
+        grpc.StatusCode.UNKNOWN,
+    }
+)
 
 
 @contextmanager
@@ -64,6 +73,11 @@ def error_of(error: grpc.RpcError) -> SwarmPyError:
         return _transport_failure(error)
     kind = error_classes().get(detail.error, _CLASS_OF_STATUS.get(error.code(), SwarmPyError))
     return kind(detail.message, remedy=detail.remedy, fields=detail.fields)
+
+
+def leaves_outcome_open(error: grpc.aio.AioRpcError) -> bool:
+    """Return whether a call ended in transit, so that its handler may or may not have run."""
+    return _detail_of(error) is None and error.code() in _IN_TRANSIT
 
 
 def _detail_of(error: grpc.aio.AioRpcError) -> ErrorDetail | None:

@@ -209,6 +209,19 @@ async def test_a_second_swarm_in_one_store_is_refused() -> None:
             )
 
 
+async def test_forwarded_calls_end_when_their_leader_is_deposed_and_silent():
+    async with two_managers() as managers, managers.channel("m2") as channel:
+        managers.quorum.proposing = asyncio.Event()  # m1 never answers
+        async with asyncio.timeout(20), asyncio.TaskGroup() as group:
+            call = group.create_task(_create_in_doubt(channel))
+            await asyncio.sleep(0.3)
+            managers.quorum.lead("m2")
+            await asyncio.sleep(1.5)
+            assert not call.done(), "a deposed leader that is still heard reports the outcome"
+            managers.quorum.unreachable = {"m1"}
+        assert len(managers.stores["m2"].view.services) == 0, "the write was not repeated"
+
+
 async def to_its_end(call: Any) -> None:
     while await call.read() is not grpc.aio.EOF:  # type: ignore[attr-defined]
         pass
