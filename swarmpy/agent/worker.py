@@ -74,6 +74,11 @@ class Worker:
         """Return the id of every task here, with its status as it was reported last."""
         return [(task_id, runner.status) for task_id, runner in self._runners.items()]
 
+    def status(self, task_id: str) -> TaskStatus | None:
+        """Return a task's last reported status; None if the task is not on this node."""
+        runner = self._runners.get(task_id)
+        return None if runner is None else runner.status
+
     # --- what managers say
 
     def take_set(self, assigned: AssignmentSet) -> None:
