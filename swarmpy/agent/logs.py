@@ -1,18 +1,26 @@
-"""Answers a LogRequest: the lines of some of this node's tasks, on a call of its own."""
+"""Answers a LogRequest: the lines of some of this node's tasks, on a call of its own.
+
+A followed task is read until it has ended: containers that start later, later runs of a pod's
+containers, and lines written while the engine was unavailable are all included.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import structlog
 
+from swarmpy.core.container import Container
+from swarmpy.core.log_cursor import LogCursor
 from swarmpy.core.pod import SANDBOX
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
+from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 from swarmpy.seams import Clock, Runtime
 from swarmpy.task_group import TaskGroup
@@ -23,7 +31,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 LINES_PER_CHUNK = 200
-RESTART_POLL_S = 0.5
+POLL_S = 0.5
+"""Time between two checks of a followed container that is not running."""
 LINES_WAITING = 1000
 """Lines read ahead of a slow listener; then reading waits."""
 
@@ -37,6 +46,8 @@ class Source:
 
     runtime: Runtime
     clock: Clock
+    status: Callable[[str], TaskStatus | None]
+    """Returns the status of a task on this node, by id."""
 
 
 async def publish_logs(stub: DispatcherAsyncStub, source: Source, request: LogRequest) -> None:
@@ -79,44 +90,100 @@ async def _read_all(source: Source, request: LogRequest, lines: Lines) -> None:
 async def _read(source: Source, task_id: str, request: LogRequest, lines: Lines) -> None:
     """Put the lines of the container that is asked for, or of all; a plain task has only one."""
     asked_for = request.options.container
-    try:
-        names = sorted({*await source.runtime.inspect_pod(task_id)} - {SANDBOX}) or [""]
-    except (SwarmPyError, OSError) as error:
-        log.warning("logs_not_read", task=task_id, error=str(error))
-        return
+    starts_later = request.options.follow and _is_being_created(source.status(task_id))
     async with TaskGroup() as group:
-        for name in names:
+        for name in await _container_names(source, task_id, follow=request.options.follow):
             if not asked_for or not name or name == asked_for:
                 options = LogOptions()
                 options.CopyFrom(request.options)
                 options.container = name
+                if starts_later:
+                    options.tail = -1
                 group.create_task(_read_one(source, task_id, options, lines))
 
 
+async def _container_names(source: Source, task_id: str, *, follow: bool) -> list[str]:
+    """Return the names of a pod's containers, [""] for a plain task. When following, wait until
+    all of them are created.
+    """
+    while True:
+        status = source.status(task_id)
+        may_wait = follow and _is_active(status)
+        if not (follow and _is_being_created(status)):
+            try:
+                return sorted({*await source.runtime.inspect_pod(task_id)} - {SANDBOX}) or [""]
+            except (SwarmPyError, OSError) as error:
+                if not may_wait:
+                    log.warning("logs_not_read", task=task_id, error=str(error))
+                    return []
+        await source.clock.sleep(POLL_S)
+
+
 async def _read_one(source: Source, task_id: str, options: LogOptions, lines: Lines) -> None:
-    """Put the lines of one container; who follows one of a pod's hears its later runs, too."""
+    """Put the lines of one container, or a warning if its log driver cannot be read."""
     try:
-        while True:
-            last_ms = options.since_ms - 1
-            async with aclosing(source.runtime.logs(task_id, options)) as read:
-                async for line in read:
-                    last_ms = line.at_ms
-                    await lines.put(line)
-            options.since_ms, options.tail = last_ms + 1, -1
-            if not options.follow or not await _runs_again(source, task_id, options.container):
-                return
+        if options.follow:
+            await _follow(source, task_id, options, lines)
+        else:
+            await _copy(source, task_id, options, lines, lambda _line: True)
     except TaskRefused as error:
         await lines.put(f"no lines of task {task_id}: {error.message}")
     except (SwarmPyError, OSError) as error:
         log.warning("logs_not_read", task=task_id, error=str(error))
 
 
-async def _runs_again(source: Source, task_id: str, container: str) -> bool:
-    """Wait until a container that has ended runs again; False when its pod has ended."""
+async def _follow(source: Source, task_id: str, options: LogOptions, lines: Lines) -> None:
+    """Put the lines of every run of a container, until its task has ended."""
+    cursor = LogCursor(options, int(source.clock.now() * 1000))
+    finished_run: str | None = None
     while True:
-        pod = await source.runtime.inspect_pod(task_id)
-        if container not in pod or not any(one.running for one in pod.values()):
-            return False
-        if pod[container].running:
-            return True
-        await source.clock.sleep(RESTART_POLL_S)
+        is_last_check = not _is_active(source.status(task_id))
+        try:
+            container = await _inspect(source, task_id, options.container)
+            if container is None or not (container.running or container.exit):
+                options = cursor.resume()  # it starts later, so `tail` does not apply
+            elif container.run_id != finished_run:
+                await _copy(source, task_id, options, lines, cursor.admits)
+                options = cursor.resume_container()
+                # The stream also ends when the engine restarts under a running container.
+                after = await _inspect(source, task_id, options.container)
+                if after is None or (not after.running and after.run_id == container.run_id):
+                    finished_run = container.run_id
+        except TaskRefused:
+            raise
+        except (SwarmPyError, OSError):
+            if is_last_check:
+                raise
+            if cursor.has_lines:
+                options = cursor.resume_container()
+        if is_last_check:
+            return
+        await source.clock.sleep(POLL_S)
+
+
+async def _copy(
+    source: Source,
+    task_id: str,
+    options: LogOptions,
+    lines: Lines,
+    is_new: Callable[[LogLine], bool],
+) -> None:
+    async with aclosing(source.runtime.logs(task_id, options)) as read:
+        async for line in read:
+            if is_new(line):
+                await lines.put(line)
+
+
+async def _inspect(source: Source, task_id: str, name: str) -> Container | None:
+    if name:
+        return (await source.runtime.inspect_pod(task_id)).get(name)
+    return await source.runtime.inspect(task_id)
+
+
+def _is_being_created(status: TaskStatus | None) -> bool:
+    return status is not None and status.state < TASK_STATE_READY
+
+
+def _is_active(status: TaskStatus | None) -> bool:
+    """Return whether a task's containers run or may still be started."""
+    return status is not None and status.state <= TASK_STATE_RUNNING

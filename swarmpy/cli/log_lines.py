@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -12,6 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli import render, when
 from swarmpy.cli.arguments import duration_s
 from swarmpy.core.tell import task_name
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
@@ -71,8 +73,21 @@ def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFl
         if flags.raw:
             render.say_raw(line.data)
         else:
+            if not flags.no_resolve and line.task_id not in names:
+                _resolve(client, line, names, hosts)
             moment = when.moment(line.at_ms) + " " if flags.timestamps else ""
             render.say_line(_origin(line, names, hosts), moment, line.data, stderr=line.stderr)
+
+
+def _resolve(
+    client: SyncClient, line: LogLine, names: dict[str, str], hosts: dict[str, str]
+) -> None:
+    """Look up the names of a task that started later, and of its node; ids are the fallback."""
+    names[line.task_id] = line.task_id
+    with suppress(SwarmPyError):
+        if line.node_id not in hosts:
+            hosts[line.node_id] = client.node(line.node_id).description.hostname
+        names[line.task_id] = task_name(client.task(line.task_id), hosts)
 
 
 def _since_ms(text: str) -> int:

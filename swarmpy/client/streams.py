@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.client.calls import Calls
-from swarmpy.client.connection import delays
-from swarmpy.errors import Unavailable
+from swarmpy.client.connection import PATIENCE_S, delays, may_pass
+from swarmpy.core.log_cursor import LogCursor
+from swarmpy.errors import DaemonUnreachable, NoLeader, NotFound, Unavailable
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
@@ -65,6 +67,8 @@ STDIN_BYTES = 32 * 1024
 """How much of a given stdin goes into one frame."""
 QUIET_REOPENINGS = 8
 """How often a watch is opened again, one after the other, without hearing anything."""
+ESTABLISHED_S = 2 * PATIENCE_S
+"""A stream that lasted this long was open, even if it delivered nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +137,10 @@ class StreamCalls(Calls):
         `container` names one of a pod's; they are all read without it.
 
         A node that does not answer costs a warning in the response, not the answer.
+
+        With `follow`, tasks that start later are read from their first line, and the stream
+        resumes after a change of leader without repeating a line. It ends when the service is
+        removed or the task has ended.
         """
         options = LogOptions(
             follow=follow,
@@ -143,9 +151,42 @@ class StreamCalls(Calls):
             container=container,
         )
         request = LogsRequest(target=ref, options=options)
-        async with aclosing(self._connection.stream(lambda c: c.Logs, request)) as answers:
+        opened = (
+            self._follow(request) if follow else self._connection.stream(lambda c: c.Logs, request)
+        )
+        async with aclosing(opened) as answers:
             async for answer in answers:
                 yield answer
+
+    async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
+        """Yield followed lines, each once, and resume when the stream breaks."""
+        loop = asyncio.get_running_loop()
+        cursor = LogCursor(request.options, time.time_ns() // 1_000_000)
+        pauses, failures, is_resumed = delays(), 0, False
+        while True:
+            opened_at = loop.time()
+            try:
+                async with aclosing(self._connection.stream(lambda c: c.Logs, request)) as answers:
+                    async for answer in answers:
+                        pauses, failures = delays(), 0
+                        lines = [line for line in answer.lines if cursor.admits(line)]
+                        if lines or answer.warnings:
+                            yield LogsResponse(lines=lines, warnings=answer.warnings)
+            except NotFound:
+                if not is_resumed:
+                    raise
+            except Unavailable as error:
+                if loop.time() - opened_at > ESTABLISHED_S:
+                    pauses, failures = delays(), 0
+                failures += 1
+                has_no_manager = failures > 1 and isinstance(error, NoLeader | DaemonUnreachable)
+                if has_no_manager or failures > QUIET_REOPENINGS or not may_pass(error):
+                    raise
+                request = LogsRequest(target=request.target, options=cursor.resume())
+                is_resumed = True
+                await asyncio.sleep(next(pauses))
+                continue
+            return
 
     async def exec(
         self,

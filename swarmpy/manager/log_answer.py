@@ -9,9 +9,10 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from swarmpy.core.log_cursor import LogCursor
 from swarmpy.manager.leash import Leash
 from swarmpy.pb.control_pb2 import LogsResponse
-from swarmpy.pb.dispatcher_pb2 import LogLine
+from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.seams import Clock
 from swarmpy.store.view import View
@@ -28,7 +29,20 @@ class LogTarget:
 
     tasks: Callable[[View], Iterable[Task]]
     may_grow: Callable[[View], bool]
-    """Whether tasks may yet be added: a service lives, a task has not started."""
+    """Whether tasks may yet be added or started: a service exists, a task has not started."""
+
+
+@dataclass(eq=False, slots=True)
+class TaskLog:
+    """How far the lines of one task were read."""
+
+    node_id: str
+    cursor: LogCursor
+    reads_all: bool
+    """The task started after the call, or was read in part: the call's `tail` does not apply."""
+    part: Part | None = None
+    """The request that is reading it."""
+    done: bool = False
 
 
 @dataclass(eq=False, slots=True)
@@ -38,29 +52,51 @@ class Part:
     request_id: str
     node_id: str
     node_name: str
-    task_ids: frozenset[str]
+    tasks: dict[str, TaskLog]
+    reads_all: bool
     heard_at: float
     attached: bool = False
     ended: bool = False
     leash: Leash = field(default_factory=Leash)
 
 
+@dataclass(slots=True)
+class Outage:
+    """A node whose lines cannot be read at the moment."""
+
+    since: float
+    retry_at: float
+    reason: str
+    reported: bool = False
+    is_down: bool = False
+    """It was reported and the node is down: the call does not stay open for it alone."""
+
+
 class Answer:
     """The parts of one answer, and a bounded queue between them and the client."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, options: LogOptions) -> None:
+        self.options = options
         self._clock = clock
         self._lines: asyncio.Queue[LogsResponse] = asyncio.Queue(BATCHES_WAITING)
         self._warnings: list[str] = []
         self._changed = asyncio.Event()
+        self._room = asyncio.Event()
         self.parts: list[Part] = []
-        self.asked_for: set[str] = set()
+        """The requests that are open."""
+        self.tasks: dict[str, TaskLog] = {}
+        self.outages: dict[str, Outage] = {}
+        """By node id; only while following."""
 
     @property
     def complete(self) -> bool:
         """Every node is through, and the client has everything."""
-        ended = all(part.ended for part in self.parts)
+        ended = all(task.done or self._is_given_up(task) for task in self.tasks.values())
         return ended and self._lines.empty() and not self._warnings
+
+    def _is_given_up(self, task: TaskLog) -> bool:
+        outage = self.outages.get(task.node_id)
+        return task.part is None and outage is not None and outage.is_down
 
     async def changed(self) -> None:
         """Return once there may be something new to send, or nothing more."""
@@ -79,18 +115,23 @@ class Answer:
             self._warnings = []
         while not self._lines.empty():
             taken.append(self._lines.get_nowait())
+        self._room.set()
         return taken
 
     async def add(self, part: Part, lines: Iterable[LogLine]) -> None:
         """Take lines of the tasks that were asked for, under the node's proven id. Waits
         while the client is slow.
         """
-        response = LogsResponse(lines=[line for line in lines if line.task_id in part.task_ids])
+        part.heard_at = math.inf  # held back by the client, it is not silent
+        while self._lines.full():
+            self._room.clear()
+            await self._room.wait()
+        # No await from here on: a line that a cursor has admitted must reach the client.
+        response = LogsResponse(lines=[line for line in lines if self._admits(part, line)])
         for line in response.lines:
             line.node_id = part.node_id
         if response.lines:
-            part.heard_at = math.inf  # held back by the client, it is not silent
-            await self._lines.put(response)
+            self._lines.put_nowait(response)
             self.nudge()
         part.heard_at = self._clock.monotonic()
 
@@ -100,7 +141,8 @@ class Answer:
         self._warnings.append(warning)
         self.nudge()
 
-    def end(self, part: Part) -> None:
-        """Wait for this part no longer."""
-        part.ended = True
-        self.nudge()
+    def _admits(self, part: Part, line: LogLine) -> bool:
+        task = part.tasks.get(line.task_id)
+        if task is None or part.ended:
+            return False
+        return not self.options.follow or task.cursor.admits(line)

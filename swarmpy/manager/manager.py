@@ -34,6 +34,7 @@ from swarmpy.manager.serving import (
     add_to_server,
     answer_on,
     methods,
+    whole_stream,
 )
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb import control_pb2, dispatcher_pb2
@@ -162,6 +163,8 @@ class Manager:
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
             peer = self._who_calls(context)
+            if method.streams_request and not method.streams_answer:
+                request = whole_stream(request, context)
             return await answer_on(self.lead(), method, request, Caller(context).send, peer)
 
         return behaviour

@@ -160,6 +160,17 @@ class Caller:
         await self._context.write(data)
 
 
+async def whole_stream(requests: AsyncIterator[bytes], context: Context) -> AsyncIterator[bytes]:
+    """Yield the requests of a call with a single response, and fail if the caller broke off.
+
+    grpc.aio ends the iterator of a cancelled call as if the caller had finished sending. Sending
+    the response headers tells the two apart: it fails on a cancelled call.
+    """
+    async for request in requests:
+        yield request
+    await context.send_initial_metadata(())
+
+
 async def _read_all(
     requests: AsyncIterator[bytes], read: Callable[[bytes], Message]
 ) -> AsyncIterator[Message]:

@@ -12,7 +12,7 @@ from swarmpy.errors import NotFound
 from swarmpy.manager.api.logs import Logs
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions
-from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import Sent, put, worker
@@ -256,3 +256,74 @@ async def test_a_slow_client_holds_the_agent_back(web: Swarm) -> None:
     await settle(3000)
     assert publisher.chunks.empty()
     call.cancel()
+
+
+async def advance(swarm: Swarm, agents: list[FakeAgent], seconds: int) -> None:
+    for _ in range(seconds):
+        for agent in agents:
+            agent.beat(swarm.seat.now_ms)
+        await swarm.clock.advance(1)
+
+
+async def test_a_later_task_is_requested_once_it_has_started_and_from_its_first_line(swarm):
+    await put(swarm.seat.store, services=[WEB])
+    agent = await swarm.connect("w1")
+    request = LogsRequest(target="web", options=LogOptions(follow=True, tail=0))
+    swarm.run(Logs(swarm.seat, lambda: swarm.lead).logs(request, Sent()))
+    later = builders.task("t1", of=WEB, slot=1, on="w1", state=TASK_STATE_ACCEPTED)
+    await put(swarm.seat.store, tasks=[later])
+    await settle()
+    assert "logs" not in agent.kinds()
+    async with swarm.seat.store.update() as tx:
+        with tx.tasks.edit("t1") as task:
+            task.status.state = TASK_STATE_COMPLETE
+    await settle()
+    asked = agent.last("logs")
+    assert (list(asked.task_ids), asked.options.tail, asked.options.since_ms) == (["t1"], -1, 0)
+
+
+async def test_following_resumes_without_duplicates_when_a_node_reconnects(web):
+    agent = await web.connect("w1")
+    reader = Reader(web, "t1", follow=True)
+    await settle()
+    first = Publisher(web, agent)
+    call = first.begin()
+    first.line("t1", "one")
+    await settle()
+    call.cancel()
+    agent.hang_up()
+    await web.clock.advance(2)
+    agent = await web.connect("w1")
+    await advance(web, [agent], 2)
+    second = Publisher(web, agent)
+    second.begin()
+    second.line("t1", "one")
+    second.line("t1", "two")
+    second.end()
+    await settle()
+    assert reader.lines() == [("t1", "w1", "one"), ("t1", "w1", "two")]
+    assert reader.warnings() == []
+    assert reader.call.done()
+
+
+async def test_following_a_task_of_a_node_that_is_down_ends_with_one_warning(web):
+    reader = Reader(web, "t2", follow=True)
+    await advance(web, [], 60)
+    assert len(reader.warnings()) == 1
+    assert reader.call.done()
+
+
+async def test_tasks_that_start_one_by_one_share_a_few_requests(swarm):
+    await put(swarm.seat.store, services=[WEB])
+    agent = await swarm.connect("w1")
+    Reader(swarm, follow=True)
+    requests = []
+    for number in range(100):
+        task = builders.task(f"t{number}", of=WEB, slot=number, on="w1", state=TASK_STATE_RUNNING)
+        await put(swarm.seat.store, tasks=[task])
+        await settle()
+        requests.append((agent.last("logs").task_ids, Publisher(swarm, agent).begin()))
+        await settle()
+    still_open = [task_ids for task_ids, call in requests if not call.done()]
+    assert len(still_open) <= 8
+    assert sum(map(len, still_open)) == len(set().union(*still_open)) == 100

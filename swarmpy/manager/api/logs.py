@@ -9,12 +9,12 @@ from swarmpy.errors import NotFound
 from swarmpy.manager.api.find import find_target
 from swarmpy.manager.lead import Lead
 from swarmpy.manager.log_answer import LogTarget
+from swarmpy.manager.log_broker import has_started
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Send
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED
 from swarmpy.store.view import View
 
 
@@ -51,5 +51,5 @@ def _of_task(task: Task) -> LogTarget:
 
     return LogTarget(
         tasks=rows,
-        may_grow=lambda view: any(row.status.state < TASK_STATE_ACCEPTED for row in rows(view)),
+        may_grow=lambda view: any(not has_started(row) for row in rows(view)),
     )
