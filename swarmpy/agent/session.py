@@ -175,7 +175,7 @@ class Session:
             return
         async with self._requests:
             if message.HasField("logs"):
-                source = Source(self._parts.runtime, self._parts.clock)
+                source = Source(self._parts.runtime, self._parts.clock, self._parts.worker.status)
                 await publish_logs(self._stub, source, message.logs)
             else:
                 await attach_exec(self._stub, self._parts.runtime, message.exec)
