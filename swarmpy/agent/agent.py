@@ -220,7 +220,7 @@ class Agent:
 
     async def _keep_session(self, parts: Parts, needs: HeldDependencies) -> None:
         """Speak with one manager after the other, the leader whenever one says who that is."""
-        leader, turn, failures = "", 0, 0
+        leader, address, turn, failures = "", "", 0, 0
         while True:
             needs.node = await parts.description.first()
             hello = Hello(
@@ -229,8 +229,10 @@ class Agent:
                 manager=self.manager_status(),
                 gossip_address=self.gossip_address,
             )
-            address, leader = leader, ""
+            last, address, leader = address, leader, ""
             if not address and (addresses := self.managers()):
+                if addresses[turn % len(addresses)] == last:  # it may be frozen
+                    turn += 1
                 address, turn = addresses[turn % len(addresses)], turn + 1
             was_welcome = False
             if address:
