@@ -8,8 +8,9 @@ deadline and watches for minutes. While a link is in use:
 A busy manager is kept: gRPC completes a handshake on its own threads, even while the manager's
 event loop is blocked. So is a manager for which no replacement accepts a connection.
 
-HTTP/2 keepalive is too slow for this, because released managers close a connection that sends
-pings more often than every 5 s (`too_many_pings`).
+HTTP/2 keepalive cannot do this: older managers close a connection (`too_many_pings`) after three
+pings without a response between them. The health checks also provide those responses, so a remote
+manager gets them even when there is no other to fail over to.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class Link:
     def in_use(self) -> Iterator[None]:
         """Count a call for the length of a block, and monitor the manager meanwhile."""
         self._calls += 1
-        if (self._monitor is None or self._monitor.done()) and self._others():
+        if (self._monitor is None or self._monitor.done()) and self._is_monitored:
             self._monitor = self._loop.create_task(self._watch())
         try:
             yield
@@ -89,7 +90,7 @@ class Link:
         except DaemonUnreachable:
             self.is_lost = True
             raise
-        if verified:
+        if verified and self._others():
             await self._check()
         if self.is_lost:
             raise DaemonUnreachable(self._lost_message())
@@ -122,6 +123,10 @@ class Link:
         if self._monitor is not None:
             await asyncio.wait([self._monitor])
 
+    @property
+    def _is_monitored(self) -> bool:
+        return not self.address.startswith("unix:") or bool(self._others())
+
     def _others(self) -> list[str]:
         return [address for address in self._managers() if address != self.address]
 
@@ -138,7 +143,7 @@ class Link:
         """Check a manager that has been quiet, and fail over if it does not respond."""
         async with self._checking:
             is_quiet = self._loop.time() - self._heard_at >= QUIET_S
-            if self.is_lost or not is_quiet or not self._others():
+            if self.is_lost or not is_quiet or not self._is_monitored:
                 return
             replacement = await self._find_replacement()
             self._heard_at = self._loop.time()

@@ -27,7 +27,6 @@ KEEPALIVE: Final[list[tuple[str, int]]] = [
     # A host that loses power says no goodbye: 10 + 5 s later its connections are given up.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
     # No other pings: to find the best window gRPC would send one with each message of a session.
     ("grpc.http2.bdp_probe", 0),
@@ -38,6 +37,10 @@ _CHANNEL: Final[list[tuple[str, int]]] = [
     ("grpc.max_receive_message_length", ANSWER_MAX_BYTES),
     *METADATA,
     *KEEPALIVE,
+    # A frozen process still acknowledges TCP segments, and gRPC would wait 60 s for its ping reply.
+    ("grpc.http2.ping_timeout_ms", 5_000),
+    # Older managers close a connection after three pings without a response between them.
+    ("grpc.keepalive_permit_without_calls", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),  # a new channel shakes hands with the new certificate

@@ -34,7 +34,8 @@ _SERVER: Final[list[tuple[str, int]]] = [
     ("grpc.max_send_message_length", ANSWER_MAX_BYTES),
     *METADATA,
     *KEEPALIVE,
-    ("grpc.http2.min_recv_ping_interval_without_data_ms", 5_000),
+    ("grpc.http2.min_ping_interval_without_data_ms", 5_000),
+    ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.so_reuseport", 0),  # otherwise two daemons share a port and nobody notices
 ]
 
