@@ -132,7 +132,13 @@ class ControlGate:
             if seat.clock.monotonic() >= give_up_at:
                 members = seat.consensus.members()
                 up = len(seat.consensus.reachable() | {seat.node_id})
-                raise NoLeader.counted(up, len(members))
+                error = NoLeader.counted(up, len(members))
+                if up > len(members) // 2:
+                    error.remedy = (
+                        "try again; if it persists, free disk space on the managers: "
+                        "one whose disk is full cannot vote"
+                    )
+                raise error
             await seat.clock.sleep(RETRY_S)
 
     async def _forward(
