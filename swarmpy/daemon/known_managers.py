@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+import structlog
+
 from swarmpy.daemon.settings import CLUSTER_PORT
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
@@ -13,6 +15,7 @@ from swarmpy.seams import Disk, GossipPicture
 
 JOINED_THROUGH = ""
 """Stands for the node id of the manager that this node joined through, which it is not told."""
+log = structlog.get_logger()
 
 
 class KnownManagers:
@@ -83,7 +86,10 @@ class KnownManagers:
         known = self._read()
         if api_addresses and list(known.api_addresses) != list(api_addresses):
             members = {one.node_id: one.raft_address for one in known.members}
-            self.replace(api_addresses, members)
+            try:
+                self.replace(api_addresses, members)
+            except OSError as error:  # the next session brings the list again
+                log.warning("managers_not_saved", path=str(self._path), error=str(error))
 
     def _read(self) -> JoinResponse:
         try:
