@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
+from swarmpy.core.protocol_versions import UPGRADE_REMEDY
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.conditions import Reason
 from swarmpy.daemon.data_plane import choose, written_by
+from swarmpy.daemon.incompatible_nodes import incompatibilities
 from swarmpy.daemon.overlay import encryption, needs_overlays, why_unable
 from swarmpy.daemon.readiness import wait_until_ready
 from swarmpy.daemon.renewal import validity_problem
@@ -161,6 +163,8 @@ def _node(settings: Settings) -> Iterator[Finding]:
     readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
     yield _certificate(settings)
     yield from readiness
+    for reason in incompatibilities(settings.socket_path) if daemon.ok else ():
+        yield Finding("versions", ok=False, what=reason, remedy=UPGRADE_REMEDY)
 
 
 def _addresses(settings: Settings) -> Iterator[Finding]:

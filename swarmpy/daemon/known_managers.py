@@ -15,6 +15,7 @@ from swarmpy.seams import Disk, GossipPicture
 
 JOINED_THROUGH = ""
 """Stands for the node id of the manager that this node joined through, which it is not told."""
+
 log = structlog.get_logger()
 
 

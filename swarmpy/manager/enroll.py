@@ -3,6 +3,12 @@
 from __future__ import annotations
 
 from swarmpy.core.cluster_settings import DAY_S, certificate_grace_s
+from swarmpy.core.protocol_versions import (
+    SUPPORTED,
+    from_wire,
+    protocols_with_leader,
+    require_compatible,
+)
 from swarmpy.errors import PermissionDenied, TokenRefused, WrongState
 from swarmpy.manager.dispatcher.session import role_due
 from swarmpy.manager.events import name_of, tell_of_node
@@ -41,7 +47,7 @@ class Enrollment:
             TokenRefused: unknown, expired, used up, or meant for another node.
             PermissionDenied: the proof of possession is invalid, the node was removed, or the
                 grace period is over and there is no token.
-            WrongState: the clocks are too far apart.
+            WrongState: the clocks are too far apart, or the protocol versions are incompatible.
             InvalidInput: the certificate request is faulty.
             NotLeader, OutcomeUnknown: as every write.
         """
@@ -54,6 +60,11 @@ class Enrollment:
         seat = self._seat
         node_id = seat.ids.new_id()
         role = usable_token(seat.store.view, request, seat.now_ms).role
+        require_compatible(
+            protocols_with_leader(is_manager=role == NODE_ROLE_MANAGER),
+            ("the joining node", from_wire(request.protocols)),
+            ("the leader", SUPPORTED),
+        )
         certificate_pem = sign(seat, request.csr_pem, node_id, role)
 
         def decide(tx: Editor) -> None:

@@ -51,6 +51,7 @@ class JoinRequest(_message.Message):
     NOW_MS_FIELD_NUMBER: _builtins.int
     EXPIRED_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     CSR_SIGNATURE_FIELD_NUMBER: _builtins.int
+    PROTOCOLS_FIELD_NUMBER: _builtins.int
     token_id: _builtins.str
     secret: _builtins.bytes
     csr_pem: _builtins.bytes
@@ -60,6 +61,10 @@ class JoinRequest(_message.Message):
     """Instead of a token: an existing node renews its expired certificate."""
     csr_signature: _builtins.bytes
     """of csr_pem, made with the key of the expired certificate"""
+    @_builtins.property
+    def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
+        """the joiner's; empty: version 1 of every protocol"""
+
     def __init__(
         self,
         *,
@@ -69,10 +74,11 @@ class JoinRequest(_message.Message):
         now_ms: _builtins.int = ...,
         expired_certificate_pem: _builtins.bytes = ...,
         csr_signature: _builtins.bytes = ...,
+        protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

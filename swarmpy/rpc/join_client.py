@@ -18,6 +18,7 @@ from typing import Final
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import (
     InvalidInput,
     PermissionDenied,
@@ -143,6 +144,7 @@ async def _converse(
             "a manager of another swarm answers at this address", remedy="check the address"
         )
     verify_offer(offer.ca_certificate_pem, ca_digest, leaf_der, request.now_ms / 1000)
+    request.protocols.extend(to_wire(SUPPORTED))
     await write_frame(writer, request)
     response = await read_frame(reader, JoinResponse)
     if response.error:

@@ -1,0 +1,67 @@
+"""A node of a future release that shares no protocol version with the swarm is refused visibly."""
+
+import re
+import shutil
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.release.checkout import ROOT, environment_for
+
+pytestmark = pytest.mark.timeout(240)
+
+
+@pytest.fixture(scope="module")
+def future(tmp_path_factory):
+    """Return the environment for a copy of today's code with only Raft and gossip version 9."""
+    tree = tmp_path_factory.mktemp("future")
+    shutil.copytree(ROOT / "swarmpy", tree / "swarmpy")
+    table = tree / "swarmpy/core/protocol_versions.py"
+    text, count = re.subn(
+        r"(RAFT|GOSSIP): VersionRange\(\d+, \d+\)", r"\1: VersionRange(9, 9)", table.read_text()
+    )
+    assert count == 2
+    table.write_text(text)
+    return environment_for(tree)
+
+
+def doctor(swarm, number):
+    return swarm.swarmpy(number, "doctor", "--state-dir", str(swarm.dir(number)), code=1).stdout
+
+
+def test_node_ls_and_doctor_show_an_incompatible_manager(swarm, future):
+    swarm.init(1)
+    swarm.join(2, "manager")
+    swarm.join(3, "manager")
+    swarm.until_ready(1, managers=3, nodes=3)
+
+    swarm.stop(3)
+    swarm.environment = future
+    swarm.start(3)
+    swarm.environment = {}
+
+    def listing():
+        return swarm.swarmpy(1, "node", "ls", code=None)
+
+    until(lambda: "down (incompatible version)" in listing().stdout, 60, "n3 is refused")
+    reason = "node n3 supports raft version 9, the leader supports version 1"
+    assert reason in listing().stderr
+    assert reason in doctor(swarm, 1)
+    until(lambda: reason in doctor(swarm, 3), 60, "doctor on the refused node shows the reason")
+    until(lambda: "raft_peer_incompatible" in swarm.log_tail(3, 1000), 60, "the error is logged")
+    swarm.swarmpy(2, "config", "create", "written-meanwhile", "-", stdin="x")
+
+    swarm.stop(3)
+    swarm.start(3)
+    swarm.until_ready(1, managers=3, nodes=3)
+    assert listing().stderr == ""
+
+
+def test_an_incompatible_node_cannot_join_and_does_not_use_up_the_token(swarm, future):
+    swarm.init(1)
+    token = swarm.swarmpy(1, "token", "create", "--role", "manager", "-q").stdout.strip()
+    words = ("join", f"{swarm.address(1)}:2377", "--token", token, *swarm.flags(2))
+    refused = swarm.swarmpy(2, *words, environment=future, code=1)
+    assert "the joining node supports raft version 9" in refused.stderr
+    assert len(swarm.json(1, "node", "ls")) == 1
+    assert [row["uses_left"] for row in swarm.json(1, "token", "ls")] == [1]
