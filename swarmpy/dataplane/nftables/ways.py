@@ -53,9 +53,9 @@ class Ways:
 
     def open(self) -> int:
         """Have this end of the tunnel; return the number of its interface. What an earlier daemon
-        made of it stays.
+        made of it stays, unless the node had another address then.
         """
-        if index := self._tunnel():
+        if (index := self._tunnel()) and self._has_own_address(index):
             return index
         self.remove()
         with refusals():
@@ -107,6 +107,12 @@ class Ways:
     def _tunnel(self) -> int:
         """Return the number of its interface; 0 without."""
         return next(iter(self._netlink.link_lookup(ifname=TUNNEL)), 0)
+
+    def _has_own_address(self, index: int) -> bool:
+        """Return whether the interface was made for this address, which its MAC is derived from."""
+        with refusals():
+            links = self._netlink.get_links(index)
+        return any(link.get_attr("IFLA_ADDRESS") == mac_of(self._address) for link in links)
 
     def _spare_others(self) -> None:
         """Let packets without a mark of ours pass the rules at once."""
