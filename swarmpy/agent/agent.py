@@ -12,6 +12,7 @@ from pathlib import Path
 
 import structlog
 
+from swarmpy.agent.address_change import fail_tasks_on_old_address
 from swarmpy.agent.dependencies import HeldDependencies
 from swarmpy.agent.description import Description
 from swarmpy.agent.disk_watch import DiskWatch
@@ -114,6 +115,15 @@ class Agent:
     """Returns the configured addresses that the host has lost."""
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
+
+    def apply_address_change(self) -> None:
+        """Have the tasks replaced that depend on the node's previous address. Call before `run`.
+
+        Raises:
+            OSError: the disk fails; calling again is safe.
+        """
+        local = LocalTasks(self.disk, self.directory / "tasks", self.seal)
+        fail_tasks_on_old_address(local, int(self.clock.now() * 1000))
 
     async def run(self) -> None:
         """Run tasks, keep routes, and keep a session with whoever leads."""

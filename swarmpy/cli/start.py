@@ -51,7 +51,7 @@ class StartFlags:
 def start(flags: StartFlags) -> None:
     """Start this machine's node and wait until it is ready. With systemd it starts at every boot.
 
-    A new address restarts a running daemon; the node keeps its id, containers and volumes.
+    A new address restarts a running daemon; the node keeps its id and volumes.
     Exit code 1: the node needs an operator. 5: it is not ready in time. Without --timeout, a node
     that only waits for swarmpy unlock or for other managers prints that and exits with 0.
     """

@@ -66,7 +66,8 @@ def address_conditions(settings: Settings) -> Iterator[NodeCondition]:
     for address in missing_addresses(settings):
         name = next(name for name in FLAGS if getattr(settings, name) == address)
         current = default_address()
-        found = "" if ipaddress.ip_address(current).is_loopback else f", which now has {current}"
+        has_route = not ipaddress.ip_address(current).is_loopback
+        found = f" (its default route uses {current})" if has_route else ""
         yield condition(
             Reason.ADDRESS_CHANGED,
             f"the {name.replace('_', ' ')} {address} is no longer on this host{found}",
@@ -109,17 +110,25 @@ class AddressWatch:
     def conditions(self) -> Iterator[NodeCondition]:
         return address_conditions(self._settings)
 
+    def change_applied(self) -> None:
+        """Record that the agent has dealt with a new advertised address. Raises OSError."""
+        self._settings = replace(self._settings, address_change_pending=False)
+        self._save()
+
     async def run(self) -> None:
         """Record addresses as they appear on the host, until cancelled."""
         while True:
             self._settings = with_local_addresses(self._settings)
             if self._settings != self._saved:
                 try:
-                    save(self._settings, self._disk)
-                    self._saved = self._settings
+                    self._save()
                 except OSError as error:
                     log.warning("local_addresses_not_saved", error=str(error))
             await self._clock.sleep(RECORD_EVERY_S)
+
+    def _save(self) -> None:
+        save(self._settings, self._disk)
+        self._saved = self._settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +155,7 @@ class AddressChange:
         changed = replace(
             settings,
             advertise_address=new,
+            address_change_pending=settings.address_change_pending or new != old,
             listen_address=choose(self.listen_address, settings.listen_address),
             data_address=choose(self.data_address, settings.data_address),
             published_address=choose(self.published_address, settings.published_address),

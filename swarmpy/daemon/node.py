@@ -141,6 +141,9 @@ class Node:
             published_address=settings.published_on,
             missing_addresses=addresses.missing,
         )
+        if settings.address_change_pending:
+            agent.apply_address_change()
+            addresses.change_applied()
         self._status.watch_agent(agent.session_state, runtime)
         log.info("node_started", node=node_id, role=self._role_name())
         try:

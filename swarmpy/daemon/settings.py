@@ -101,6 +101,8 @@ class Settings:
     """`socket_path_of(state_dir)`, unless somebody wants it elsewhere."""
     local_addresses: list[str] | None = None
     """Which of the addresses above were seen on this host; None if that was never recorded."""
+    address_change_pending: bool = False
+    """The advertised address has changed since the agent last ran."""
 
     @property
     def published_on(self) -> str:

@@ -89,10 +89,23 @@ class Site:
                 "reached" in self.inside(host, "shop_web", "sh", "-c", script) for host in hosts
             )
 
+        def port_works():
+            def pages(host):
+                urls = [f"http://{self.address[host]}:8080/"] * 60
+                curl = ("curl", "-sS", "--fail-early", "-m", "2", "-H", "Connection: close")
+                return host.exec(*curl, *urls, check=False).splitlines()
+
+            return all(len(one) == 60 and len(set(one)) == len(hosts) for one in map(pages, hosts))
+
         until(listed, 90, "all nodes are ready at their new addresses")
         assert {row["id"] for row in self.nodes()} == ids
         until(overlay_works, 90, "containers reach each other")
-        until(lambda: self.net_doctor().returncode == 0, 90, "all links work")
+        until(port_works, 90, "every host's published port leads to every task")
+        try:
+            until(lambda: self.net_doctor().returncode == 0, 90, "all links work")
+        except AssertionError as error:
+            error.add_note(self.net_doctor().stdout)
+            raise
 
     def net_doctor(self):
         return self.cluster.swarmpy(self.cluster.hosts[0], "net", "doctor", check=False)
