@@ -10,6 +10,8 @@ import re
 from swarmpy.errors import InvalidManifest
 
 _LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*(?:=\s*(.*))?")
+_LINE_BREAK = re.compile(r"\r\n?|\n")
+_AFTER_QUOTE = re.compile(r"\s*(?:(?:#|//).*)?")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
 
@@ -20,7 +22,7 @@ def read_dotenv(text: str, file: str) -> dict[str, str | None]:
         InvalidManifest: naming the line that is none of these.
     """
     found: dict[str, str | None] = {}
-    for number, raw in enumerate(text.splitlines(), 1):
+    for number, raw in enumerate(_lines(text), 1):
         line = raw.strip()
         if not line or line.startswith("#"):
             continue
@@ -38,7 +40,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
         InvalidManifest: naming the line that begins with no name.
     """
     found: dict[str, str | None] = {}
-    for number, line in enumerate(text.splitlines(), 1):
+    for number, line in enumerate(_lines(text), 1):
         name, equals, value = line.partition("=")
         if not line.strip() or line.startswith("#"):
             continue
@@ -46,6 +48,11 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
             raise InvalidManifest(f"{file}:{number}:1: expected NAME=value, found {line[:40]!r}")
         found[name.strip()] = value if equals else None
     return found
+
+
+def _lines(text: str) -> list[str]:
+    """Split at CR and LF only: `str.splitlines` also splits values at form feeds and U+2028."""
+    return _LINE_BREAK.split(text.removeprefix("\ufeff"))
 
 
 def _value(text: str, file: str, number: int) -> str:
@@ -57,6 +64,10 @@ def _value(text: str, file: str, number: int) -> str:
         end += 2 if quote == '"' and text[end] == "\\" else 1
     if end >= len(text):
         raise InvalidManifest(f"{file}:{number}:1: a {quote} has no end on its line")
+    if not _AFTER_QUOTE.fullmatch(text, end + 1):
+        raise InvalidManifest(
+            f"{file}:{number}:1: unexpected text after the closing {quote}, quote the whole value"
+        )
     inner = text[1:end]
     if quote == "'":
         return inner

@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping
 
 from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.scalars import is_null
 from swarmpy.manifest.tree import Entry, Fields, Items, Scalar, Value
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -38,7 +39,7 @@ def interpolate(
                 return value
             for name in reading.unset:
                 problems.suspect(place, path, f"variable {name} is not set: nothing stands for it")
-            return Scalar(place, found, plain and found != "")  # empty text is not nothing
+            return Scalar(place, found, plain and not is_null(found))  # "" and "null" are text
         case Items(place, items):
             return Items(
                 place,

@@ -11,6 +11,7 @@ from typing import Any
 import yaml
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.problems import REMEDY, Problems
 from swarmpy.manifest.tree import MARKS, Entry, Fields, Items, Place, Scalar, Value
 from swarmpy.manifest.yaml_words import in_words
@@ -43,6 +44,7 @@ def read_documents(text: str, file: str, most: int = DOCUMENTS_MAX) -> list[Valu
     """
     if len(text.encode()) > BYTES_MAX:
         raise InvalidManifest(f"{file}: larger than {BYTES_MAX >> 20} MiB", remedy="split it")
+    text = json_as_yaml(text)
     try:
         return _Builder(text, file).documents(most)
     except yaml.MarkedYAMLError as error:

@@ -15,6 +15,7 @@ from swarmpy.core.schedule.constraint import OR
 from swarmpy.facade.kubernetes.fields import cpus, given, size, whole
 from swarmpy.facade.kubernetes.pod_volumes import Local, volume_mounts, volumes
 from swarmpy.facade.kubernetes.probes import lifecycle, probes
+from swarmpy.manifest.kubernetes.pod_fields import from_literal
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -108,7 +109,7 @@ def _container(spec: ContainerSpec, local: Local) -> dict[str, Any]:
 
 def _environment(spec: ContainerSpec, local: Local) -> Iterator[dict[str, Any]]:
     for name in sorted(spec.environment):
-        yield {"name": name, "value": spec.environment[name]}
+        yield {"name": name, "value": from_literal(spec.environment[name])}
     for one in spec.environment_from:
         if one.variable:
             kind = "configMapKeyRef" if one.HasField("config") else "secretKeyRef"

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.kubernetes.asked import Asked
 from swarmpy.manifest.kubernetes.context import Context
 from swarmpy.manifest.kubernetes.located import check_stacks
@@ -53,7 +54,7 @@ def load_objects(
         for name, value in (values or {}).items():
             text = text.replace(f"<{name}>", value).replace(f"${{{name}}}", value)  # noqa: PLW2901
         try:
-            documents += read_tolerantly(_NEXT_IN_JSON.sub(r"\1--- ", text), file, problems)
+            documents += _documents(text, file, problems)
         except InvalidManifest as wrong:
             if _OF_HELM.search(text):
                 remedy = "render it first: helm template CHART | swarmpy apply -f -"
@@ -75,6 +76,16 @@ def load_objects(
     if not asked.objects:
         raise InvalidManifest("\n".join(["no object to apply", *problems.warnings]))
     return LoadedObjects(asked, problems.warnings)
+
+
+def _documents(text: str, file: str, problems: Problems) -> list[Value]:
+    """Return the documents of a file. Separators are only added to text that is invalid as is."""
+    try:
+        return read_tolerantly(text, file, problems)
+    except InvalidManifest:
+        if not _NEXT_IN_JSON.search(text):
+            raise
+    return read_tolerantly(_NEXT_IN_JSON.sub(r"\1--- ", json_as_yaml(text)), file, problems)
 
 
 def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:

@@ -8,6 +8,7 @@ from swarmpy.manifest.reader import Reader
 INDEX = "$(JOB_COMPLETION_INDEX)"
 """Which of a job's completions a pod is, for a variable. Files ask for the variable itself."""
 INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
+ESCAPED_BRACES = '{{"{{"}}'
 FIELDS = {
     "metadata.name": "{{.Task.Hostname}}",
     "metadata.uid": "{{.Task.ID}}",
@@ -30,7 +31,12 @@ FIELDS = {
 
 def literal(text: str) -> str:
     """Return a text that whoever fills in templates leaves as it is."""
-    return text.replace("{{", '{{"{{"}}')
+    return text.replace("{{", ESCAPED_BRACES)
+
+
+def from_literal(text: str) -> str:
+    """Return the text that was passed to `literal`."""
+    return text.replace(ESCAPED_BRACES, "{{")
 
 
 def read_field(section: Reader, scope: PodScope) -> str:

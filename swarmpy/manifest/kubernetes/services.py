@@ -7,6 +7,7 @@ from swarmpy.manifest.kubernetes.container import PROTOCOLS
 from swarmpy.manifest.kubernetes.context import Context
 from swarmpy.manifest.kubernetes.metadata import Metadata
 from swarmpy.manifest.kubernetes.port import read_port
+from swarmpy.manifest.kubernetes.selector import read_selected_labels
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import (
@@ -51,7 +52,7 @@ def read_service(
     kind = section.choice("type", TYPES, "ClusterIP")
     selector = section.section("selector")
     if selector is not None:
-        spec.selector.update({key: text or "" for key, text in selector.texts_by_key().items()})
+        spec.selector.update(read_selected_labels(selector))
     spec.networks.add(network=PODS)
     asked.networks.add(PODS)
     if kind == "ExternalName":

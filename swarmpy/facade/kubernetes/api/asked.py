@@ -69,7 +69,10 @@ async def text_of(request: Request) -> str:
             raise InvalidInput(f"a request may hold {BODY_BYTES >> 20} MiB")
     if request.headers.get("content-type", "").startswith(PROTOBUF):
         return json.dumps(read_binary(bytes(body)))
-    return body.decode(errors="replace")
+    try:
+        return body.decode()
+    except UnicodeDecodeError as error:
+        raise InvalidInput(f"invalid request body: byte {error.start} is not UTF-8") from None
 
 
 def as_json(text: str) -> Any:

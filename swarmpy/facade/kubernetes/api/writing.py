@@ -14,7 +14,6 @@ from swarmpy.facade.kubernetes.api.asked import as_object, checked
 from swarmpy.facade.kubernetes.api.last_applied import without_annotation
 from swarmpy.facade.kubernetes.api.place import Place
 from swarmpy.facade.kubernetes.api.reading import look
-from swarmpy.facade.kubernetes.api.slash_comments import without_comments
 from swarmpy.facade.kubernetes.new_ending import new_ending
 from swarmpy.facade.kubernetes.node_change import change_node
 from swarmpy.facade.kubernetes.removal import TABLES, remove
@@ -22,7 +21,6 @@ from swarmpy.facade.kubernetes.rewrite import FIELD_OF, rewrite
 from swarmpy.facade.kubernetes.swarm import Object, Swarm
 from swarmpy.facade.kubernetes.wanted import Wanted, pick
 from swarmpy.manifest.kubernetes.load import LoadedObjects, load_objects
-from swarmpy.manifest.kubernetes.slash_comments import MESSAGE
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, APPLY_MODE_CREATE, APPLY_MODE_REPLACE, ApplyMode
 
 BODY = "request"
@@ -49,10 +47,7 @@ class Writer:
 
     async def create(self, text: str) -> Object:
         """Make an object that must be new, and return it. Raises AlreadyExists, InvalidInput."""
-        said = self._identified(text)
-        self.asked = without_comments(said)
-        if self.asked != said:
-            self.warnings.append(MESSAGE)
+        self.asked = self._identified(text)
         return await self._apply(json.dumps(self.asked), APPLY_MODE_CREATE)
 
     async def apply(self, text: str) -> Object:
