@@ -33,9 +33,14 @@ class TaskCalls(Calls):
         """Return one task. Raises NotFound or Ambiguous."""
         return await self._connection.read(lambda c: c.GetTask, GetTaskRequest(task=ref))
 
-    async def remove_task(self, ref: str) -> None:
-        """Stop a task and forget it; its service puts another in its place while it wants one."""
-        await self._connection.write(lambda c: c.RemoveTask, RemoveTaskRequest(task=ref))
+    async def remove_task(self, ref: str, *, stop_grace_s: float = 0) -> None:
+        """Stop a task and forget it; its service puts another in its place while it wants one.
+
+        A `stop_grace_s` other than 0 overrides the grace period of its containers, unless the task
+        is already stopping.
+        """
+        request = RemoveTaskRequest(task=ref, stop_grace_s=stop_grace_s)
+        await self._connection.write(lambda c: c.RemoveTask, request)
 
     async def measure_tasks(self, task_ids: Sequence[str] = ()) -> list[TaskUse]:
         """Return what running tasks use now, all of them unless some are named.

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.pod import all_containers
+from swarmpy.core.step import wanted_stopped
 from swarmpy.core.task_life import is_live, wants_to_run
+from swarmpy.core.validate_faults import Faults
 from swarmpy.manager.api.find import find_node, find_task
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
@@ -38,9 +41,15 @@ class Tasks:
 
     async def remove_task(self, request: RemoveTaskRequest) -> RemoveTaskResponse:
         """Let it end; then it goes. Its service fills the slot again, if it still wants it."""
+        faults = Faults()
+        faults.check_duration("stop_grace_s", request.stop_grace_s)
+        faults.raise_any()
 
         def decide(tx: Editor) -> None:
             with tx.tasks.edit(find_task(tx.view, request.task).id) as task:
+                if request.stop_grace_s and not wanted_stopped(task):
+                    for container in all_containers(task.spec):
+                        container.stop_grace_s = request.stop_grace_s
                 task.desired_state = TASK_STATE_REMOVE
 
         await self._seat.write(decide)
