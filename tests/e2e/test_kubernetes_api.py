@@ -79,7 +79,12 @@ def test_kubectl_itself_runs_what_a_tutorial_says(kubectl: Kubectl, tmp_path: Pa
     for name in ("configmap", "secrets", "cronjob", "deployment-green", "service"):
         path = tmp_path / f"{name}.yaml"
         text = (TUTORIAL / f"tutorial-{name}.yaml").read_text()
-        path.write_text(text.replace("<PROJECT_ID>", "hello"))
+        text = text.replace("<PROJECT_ID>", "hello")
+        if " //" in text:  # kubectl sends these comments as part of a string, which is invalid
+            path.write_text(text)
+            refused = kubectl.run("create", "-f", str(path))
+            assert (refused.returncode, "//" in refused.stderr) == (1, True), refused.stderr
+        path.write_text(text.replace(" //", " #"))
         assert "created" in kubectl("create", "-f", str(path))
     again = kubectl.run("create", "-f", str(tmp_path / "configmap.yaml"))
     assert (again.returncode, "(AlreadyExists)" in again.stderr) == (1, True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Iterator
+from itertools import islice
 from typing import Any
 
 import typer
@@ -48,35 +49,40 @@ class Verb(TyperCommand):
         known = {name: one for one in self.params for name in one.opts}
         switches = {name: one for name, one in known.items() if getattr(one, "is_flag", False)}
         end = args.index("--") if "--" in args else len(args)
-        typed = list(_as_typer_reads(_without_habits(args[:end], known), switches))
+        typed = list(_normalized(args[:end], known, switches))
         return super().parse_args(ctx, [*typed, *args[end:]])
 
 
-def _without_habits(args: Iterable[str], known: Container[str]) -> Iterator[str]:
+def _normalized(
+    args: Iterable[str], known: Container[str], switches: dict[str, Any]
+) -> Iterator[str]:
+    """Yield the arguments as typer expects them. The value of a flag is never changed."""
     rest = iter(args)
-    for arg in rest:
-        name = arg if arg in HABITS else arg.partition("=")[0]
-        if name not in HABITS or name in known:
-            yield arg
-        elif HABITS[name] and name == arg:
-            next(rest, "")
-
-
-def _as_typer_reads(args: Iterable[str], switches: dict[str, Any]) -> Iterator[str]:
-    for arg in args:
-        if LONG_DASH.match(arg):
-            from swarmpy.cli import render  # noqa: PLC0415  colours, for what is said seldom
-
-            meant = LONG_DASH.sub("--", arg)
-            render.warn(f"{arg} begins with a long dash; it is read as {meant}")
-            arg = meant  # noqa: PLW2901  what was meant is what is read
+    for typed in rest:
+        arg = LONG_DASH.sub("--", typed)
+        if arg != typed:
+            _warn(f"{typed} begins with a long dash; it is read as {arg}")
         name, equals, value = arg.partition("=")
-        if equals and name in switches and value in SWITCHED:
+        habit = arg if arg in HABITS else name
+        if habit in HABITS and habit not in known:
+            if habit == "--grace-period":
+                _warn("--grace-period has no effect here: each pod keeps its own grace period")
+            if HABITS[habit] and not equals:
+                next(rest, "")
+        elif equals and name in switches and value in SWITCHED:
             yield from _switch(name, switches[name], wanted=SWITCHED[value])
         elif short := SHORT_WITH_VALUE.match(arg):
             yield from short.groups()
         else:
             yield arg
+            if arg.startswith("-") and arg in known and arg not in switches:
+                yield from islice(rest, 1)
+
+
+def _warn(message: str) -> None:
+    from swarmpy.cli import render  # noqa: PLC0415  slow to import and rarely needed
+
+    render.warn(message)
 
 
 def _switch(name: str, switch: Any, *, wanted: bool) -> list[str]:

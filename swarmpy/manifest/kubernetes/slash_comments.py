@@ -14,6 +14,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import yaml
 
@@ -82,12 +83,12 @@ def read_tolerantly(text: str, file: str, problems: Problems) -> list[Value]:
 
 @dataclass(frozen=True, slots=True)
 class _Span:
-    """The location of a scalar."""
+    """The location of a scalar, or of the bracket that closes a flow collection."""
 
     start: Position
     end: Position
     style: str
-    """Empty for a plain scalar, otherwise the quote or the block indicator."""
+    """Empty for a plain scalar, otherwise the quote, the block indicator or `]`."""
     parent_column: int
     in_flow: bool
 
@@ -137,8 +138,11 @@ def _continues(span: _Span, position: Position, lines: Sequence[str]) -> bool:
     rest = lines[number][column:].partition(" #")[0]
     stands_alone = not rest[2:3].strip()
     on_same_line = span.end[0] == number
-    before = lines[number][span.end[1] if on_same_line else 0 : column]
-    follows_directly = not span.style and not before.strip()
+    after_span = lines[span.end[0]][span.end[1] : column if on_same_line else None]
+    gap = after_span + ("" if on_same_line else lines[number][:column])
+    if span.style and not gap.strip():
+        return False
+    follows_directly = not span.style and not gap.strip()
     if follows_directly and on_same_line and span.start != span.end:
         return span.in_flow or not _KEY_INDICATOR.search(rest)
     if span.in_flow:
@@ -149,14 +153,17 @@ def _continues(span: _Span, position: Position, lines: Sequence[str]) -> bool:
 
 def _scalar_spans(text: str) -> Iterator[_Span]:
     parents = [(-1, False)]
-    for event in yaml.parse(text, Loader=yaml.CSafeLoader):
+    events: Iterator[Any] = yaml.parse(text, Loader=yaml.CSafeLoader)
+    for event in events:
         start, end = event.start_mark, event.end_mark
         if isinstance(event, yaml.CollectionStartEvent):
             parents.append((start.column, bool(event.flow_style)))
             if len(parents) > 2 * DEPTH_MAX:
                 raise yaml.YAMLError("nested too deeply")
         elif isinstance(event, yaml.CollectionEndEvent):
-            parents.pop()
+            _, was_flow = parents.pop()
+            if was_flow:
+                yield _Span((start.line, start.column), (end.line, end.column), "]", *parents[-1])
         elif isinstance(event, yaml.ScalarEvent):
             style = event.style or ""
             yield _Span((start.line, start.column), (end.line, end.column), style, *parents[-1])

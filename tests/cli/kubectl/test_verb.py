@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.cli.conftest import Run
@@ -52,3 +54,11 @@ def test_what_a_command_inside_is_given_stays_as_it_is(stocked: Run) -> None:
 )
 def test_every_failure_ends_with_exit_code_1(run: Run, words: list[str]) -> None:
     assert run("kubectl", *words).exit_code == 1
+
+
+@pytest.mark.parametrize("value", ["\u2014watch", "-o=a", "--record", "--dry-run=none"])
+def test_the_value_of_a_flag_is_never_rewritten(run: Run, value: str) -> None:
+    words = ["create", "deployment", "a", "--image", value, "--dry-run", "-o", "json"]
+    result = run("kubectl", *words)
+    [container] = json.loads(result.stdout)["spec"]["template"]["spec"]["containers"]
+    assert container["image"] == value

@@ -42,6 +42,9 @@ def read(text):
         ('args: [\n  "a" // first\n  , //b,\n]', ["a", "//b"]),
         ("args:   //comment\n- a\n// comment\n//comment\n- b", ["a", "b"]),
         ("value: |   // comment\n  a // b\n  // c", "a // b\n// c\n"),
+        ("spec:\n  //comment\n  replicas: 3", {"replicas": "3"}),
+        ("args: [a]   //comment\n//comment", ["a"]),
+        ('args: ["a" //comment\n  ]', ["a"]),
         # Values.
         ("value: mount //nas/media", "mount //nas/media"),
         ("value: 7 // 2", "7 // 2"),
