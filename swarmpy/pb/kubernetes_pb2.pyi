@@ -266,6 +266,104 @@ class Kubernetes(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class DeleteOptions(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        GRACE_PERIOD_SECONDS_FIELD_NUMBER: _builtins.int
+        PRECONDITIONS_FIELD_NUMBER: _builtins.int
+        ORPHAN_DEPENDENTS_FIELD_NUMBER: _builtins.int
+        PROPAGATION_POLICY_FIELD_NUMBER: _builtins.int
+        DRY_RUN_FIELD_NUMBER: _builtins.int
+        IGNORE_STORE_READ_ERROR_WITH_CLUSTER_BREAKING_POTENTIAL_FIELD_NUMBER: _builtins.int
+        grace_period_seconds: _builtins.int
+        orphan_dependents: _builtins.bool
+        propagation_policy: _builtins.str
+        ignore_store_read_error_with_cluster_breaking_potential: _builtins.bool
+        @_builtins.property
+        def preconditions(self) -> Global___Kubernetes.Preconditions: ...
+        @_builtins.property
+        def dry_run(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            grace_period_seconds: _builtins.int | None = ...,
+            preconditions: Global___Kubernetes.Preconditions | None = ...,
+            orphan_dependents: _builtins.bool | None = ...,
+            propagation_policy: _builtins.str | None = ...,
+            dry_run: _abc.Iterable[_builtins.str] | None = ...,
+            ignore_store_read_error_with_cluster_breaking_potential: _builtins.bool | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "_ignore_store_read_error_with_cluster_breaking_potential", b"_ignore_store_read_error_with_cluster_breaking_potential", "_orphan_dependents", b"_orphan_dependents", "_propagation_policy", b"_propagation_policy", "grace_period_seconds", b"grace_period_seconds", "ignore_store_read_error_with_cluster_breaking_potential", b"ignore_store_read_error_with_cluster_breaking_potential", "orphan_dependents", b"orphan_dependents", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "_ignore_store_read_error_with_cluster_breaking_potential", b"_ignore_store_read_error_with_cluster_breaking_potential", "_orphan_dependents", b"_orphan_dependents", "_propagation_policy", b"_propagation_policy", "dry_run", b"dry_run", "grace_period_seconds", b"grace_period_seconds", "ignore_store_read_error_with_cluster_breaking_potential", b"ignore_store_read_error_with_cluster_breaking_potential", "orphan_dependents", b"orphan_dependents", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
+        _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015
+        _WhichOneofReturnType__ignore_store_read_error_with_cluster_breaking_potential: _TypeAlias = _typing.Literal["ignore_store_read_error_with_cluster_breaking_potential"]  # noqa: Y015
+        _WhichOneofArgType__ignore_store_read_error_with_cluster_breaking_potential: _TypeAlias = _typing.Literal["_ignore_store_read_error_with_cluster_breaking_potential", b"_ignore_store_read_error_with_cluster_breaking_potential"]  # noqa: Y015
+        _WhichOneofReturnType__orphan_dependents: _TypeAlias = _typing.Literal["orphan_dependents"]  # noqa: Y015
+        _WhichOneofArgType__orphan_dependents: _TypeAlias = _typing.Literal["_orphan_dependents", b"_orphan_dependents"]  # noqa: Y015
+        _WhichOneofReturnType__propagation_policy: _TypeAlias = _typing.Literal["propagation_policy"]  # noqa: Y015
+        _WhichOneofArgType__propagation_policy: _TypeAlias = _typing.Literal["_propagation_policy", b"_propagation_policy"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__grace_period_seconds) -> _WhichOneofReturnType__grace_period_seconds | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__ignore_store_read_error_with_cluster_breaking_potential) -> _WhichOneofReturnType__ignore_store_read_error_with_cluster_breaking_potential | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__orphan_dependents) -> _WhichOneofReturnType__orphan_dependents | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__propagation_policy) -> _WhichOneofReturnType__propagation_policy | None: ...
+
+    @_typing.final
+    class Preconditions(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        UID_FIELD_NUMBER: _builtins.int
+        RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
+        uid: _builtins.str
+        resource_version: _builtins.str
+        def __init__(
+            self,
+            *,
+            uid: _builtins.str | None = ...,
+            resource_version: _builtins.str | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_resource_version", b"_resource_version", "_uid", b"_uid", "resource_version", b"resource_version", "uid", b"uid"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_resource_version", b"_resource_version", "_uid", b"_uid", "resource_version", b"resource_version", "uid", b"uid"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__resource_version: _TypeAlias = _typing.Literal["resource_version"]  # noqa: Y015
+        _WhichOneofArgType__resource_version: _TypeAlias = _typing.Literal["_resource_version", b"_resource_version"]  # noqa: Y015
+        _WhichOneofReturnType__uid: _TypeAlias = _typing.Literal["uid"]  # noqa: Y015
+        _WhichOneofArgType__uid: _TypeAlias = _typing.Literal["_uid", b"_uid"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__resource_version) -> _WhichOneofReturnType__resource_version | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__uid) -> _WhichOneofReturnType__uid | None: ...
+
+    @_typing.final
+    class Eviction(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        METADATA_FIELD_NUMBER: _builtins.int
+        DELETE_OPTIONS_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def metadata(self) -> Global___Kubernetes.ObjectMeta: ...
+        @_builtins.property
+        def delete_options(self) -> Global___Kubernetes.DeleteOptions: ...
+        def __init__(
+            self,
+            *,
+            metadata: Global___Kubernetes.ObjectMeta | None = ...,
+            delete_options: Global___Kubernetes.DeleteOptions | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["delete_options", b"delete_options", "metadata", b"metadata"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["delete_options", b"delete_options", "metadata", b"metadata"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class ConfigMap(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 

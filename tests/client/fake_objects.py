@@ -65,6 +65,6 @@ class FakeObjects(FakeSwarm):
             answer.changes.add(
                 kind=one.kind, name=one.name, action="removed" if rows else "missing"
             )
-            for row in rows:
+            for row in () if request.dry_run else rows:
                 self.drop(table, row.id)
         return answer

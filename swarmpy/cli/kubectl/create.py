@@ -59,6 +59,13 @@ def _log_in(flags: CreateFlags) -> None:
     user, password = flags.docker_username, flags.docker_password
     if not (user and password):
         raise InvalidInput("--docker-username and --docker-password are missing")
+    if flags.dry_run and flags.output:
+        raise InvalidInput(
+            "a docker-registry secret has no manifest here", remedy="use swarmpy registry login"
+        )
+    if flags.dry_run:
+        typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
+        return
     with SyncClient.connect() as client:
         row = client.login_registry(flags.docker_server, user, password)
     typer.echo(f"every node pulls from {row.registry} as {user}; pods need no imagePullSecrets")
@@ -68,6 +75,8 @@ def _show_token(names: Sequence[str], flags: CreateFlags) -> None:
     """Print what an account shows to managers: a key that was made here, and its certificate."""
     if len(names) != 1:
         raise InvalidInput("expected the name of one service account: create token NAME")
+    if flags.dry_run:
+        raise InvalidInput("create token does not support --dry-run", remedy="remove the flag")
     account = f"{USER}{flags.namespace or DEFAULT_NAMESPACE}:{names[0]}"
     with SyncClient.connect() as client:
         identity = client.certify_account(account, ttl_s=flags.duration)

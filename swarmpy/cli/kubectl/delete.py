@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli import render
 from swarmpy.cli.flags import with_flags
 from swarmpy.cli.kubectl.manifests import ManifestFlags, dry, remove_written
 from swarmpy.cli.kubectl.objects import look, matching
@@ -18,7 +19,7 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.text_table import say
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.facade.kubernetes.removal import TABLES, Row, remove
+from swarmpy.facade.kubernetes.removal import TABLES, Row, check_removal, remove
 from swarmpy.facade.kubernetes.wanted import Wanted
 
 app = verb()
@@ -36,6 +37,10 @@ class DeleteFlags(ManifestFlags):
     ignore_not_found: Annotated[
         bool, typer.Option("--ignore-not-found", help="What is gone already is no error.")
     ] = False
+    grace_period: Annotated[
+        int,
+        typer.Option(metavar="SECONDS", help="Time for pods to stop; -1 keeps their own."),
+    ] = -1
 
     @property
     def waits(self) -> bool:
@@ -56,7 +61,13 @@ def delete(
     """
     if bool(flags.files) == bool(targets):
         raise InvalidInput("expected either KIND and NAME, or -f FILE")
+    if flags.files and flags.selector:
+        raise InvalidInput(
+            "-l cannot be combined with -f", remedy="delete by label: kubectl delete KIND -l LABELS"
+        )
     if flags.files:
+        if flags.grace_period >= 0:
+            render.warn("--grace-period has no effect with -f: each pod keeps its own grace period")
         remove_written(flags, wait=flags.waits, ignore_missing=flags.ignore_not_found)
     else:
         _remove_named(targets or [], flags)
@@ -67,6 +78,7 @@ def _remove_named(words: list[str], flags: DeleteFlags) -> None:
     if not (flags.selector or flags.every or all(target.names for target in asked)):
         raise InvalidInput("no name was specified", remedy="name one, or give -l or --all")
     wanted = Wanted(flags.namespace or DEFAULT_NAMESPACE, flags.selector)
+    grace_s = flags.grace_period if flags.grace_period >= 0 else None
     going: list[Row] = []
     with SyncClient.connect() as client:
         picture = look(client, asked, wanted, TABLES)
@@ -77,8 +89,13 @@ def _remove_named(words: list[str], flags: DeleteFlags) -> None:
                 return
             raise
         for kind, one in found:
-            if not flags.dry_run:
-                going.extend(client.run(remove(client.client, picture, kind, one)))
+            if flags.dry_run:
+                client.run(check_removal(client.client, picture, kind, one))
+            else:
+                removal = remove(
+                    client.client, picture, kind, one, grace_s=grace_s, warn=render.warn
+                )
+                going.extend(client.run(removal))
             say([f'{kind.resource} "{one["metadata"]["name"]}" deleted{dry(flags)}'])
         if going and flags.waits:
             _wait(client, going, flags.timeout)

@@ -3,26 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.core.disruption import allowance
+from swarmpy.core.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.mode import is_bare
+from swarmpy.core.references import task_spec
 from swarmpy.core.route_parts import is_further_part
 from swarmpy.core.slots import held_slots
-from swarmpy.errors import InvalidInput
+from swarmpy.core.step import wanted_stopped
+from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
 from swarmpy.facade.kubernetes.kind import Kind
 from swarmpy.facade.kubernetes.owner import replica_set_id
 from swarmpy.facade.kubernetes.swarm import Object, Swarm
 from swarmpy.pb.control_pb2 import ObjectName
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import Node, Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
 Row = tuple[str, str]
 """Table and id of what is gone once it is over."""
 
-TABLES = ("stacks", "services", "tasks")
+TABLES = ("stacks", "services", "tasks", "cron_jobs")
 """What has to be known of what is deleted."""
+GRACE_MIN_S = 1
+"""A grace period of 0 becomes this: the stop signal is always sent first."""
 _OF_ROWS: dict[str, tuple[str, Callable[[Client, str], Awaitable[object]]]] = {
     "ReplicationController": ("services", Client.remove_service),
     "DaemonSet": ("services", Client.remove_service),
@@ -51,8 +58,18 @@ _SAID = {"HorizontalPodAutoscaler": "autoscaler", "PodDisruptionBudget": "disrup
 """Kind -> what it is called. It is only said of a service, which stays."""
 
 
-async def remove(client: Client, picture: Picture, kind: Kind, one: Object) -> list[Row]:
+async def remove(
+    client: Client,
+    picture: Picture,
+    kind: Kind,
+    one: Object,
+    *,
+    grace_s: int | None = None,
+    warn: Callable[[str], object] = lambda _message: None,
+) -> list[Row]:
     """Begin to remove an object; return the rows that go.
+
+    `grace_s` overrides the grace period of a Pod. As in Kubernetes, other kinds have none.
 
     Raises:
         InvalidInput: it cannot be removed by itself.
@@ -60,31 +77,86 @@ async def remove(client: Client, picture: Picture, kind: Kind, one: Object) -> l
     uid = one["metadata"]["uid"]
     match kind.name:
         case "Pod":
-            return [await _pod(client, picture, uid)]
+            if grace_s is None or picture.tasks[uid].status.state > TASK_STATE_RUNNING:
+                row = await _pod(client, picture, uid)
+            else:
+                row = await _pod_with_grace(client, picture, one, max(grace_s, GRACE_MIN_S), warn)
+            return [row]
         case "ReplicaSet":
             return await _replica_set(client, picture, uid)
         case "Service" if uid in picture.services:
             await _unpublish(client, uid)
             return []
         case name if name in _BY_NAME:
-            table, noun = _BY_NAME[name]
-            if uid not in picture.tables[table]:
-                raise InvalidInput(f"{uid} is always there; it cannot be deleted")
-            going = _parts(picture, table, uid)
-            await client.delete_objects(
-                ObjectName(kind=noun, name=going[row_id]) for row_id in going
-            )
-            return [(table, row_id) for row_id in going]
+            await client.delete_objects(_stored_names(picture, kind, uid))
+            table, _ = _BY_NAME[name]
+            return [(table, row_id) for row_id in _parts(picture, table, uid)]
         case name if name in _SAID:
-            service = picture.services[uid].spec.name
-            await client.delete_objects([ObjectName(kind=_SAID[name], name=service)])
+            await client.delete_objects(_stored_names(picture, kind, uid))
             return []
         case name if name in _OF_ROWS:
             table, call = _OF_ROWS[name]
             await call(client, uid)
             return [(table, uid)]
         case _:
-            raise InvalidInput(f"{kind.plural} come and go by themselves; they cannot be deleted")
+            raise _not_deletable(kind)
+
+
+async def check_removal(client: Client, picture: Picture, kind: Kind, one: Object) -> None:
+    """Raise what `remove` would raise, without changing anything."""
+    uid = one["metadata"]["uid"]
+    match kind.name:
+        case name if name in _BY_NAME or name in _SAID:
+            await client.delete_objects(_stored_names(picture, kind, uid), dry_run=True)
+        case "ConfigMap":
+            _check_unused(picture, "config", uid)
+        case "Secret":
+            _check_unused(picture, "secret", uid)
+        case "Node":
+            _check_node(picture.tables["nodes"][uid], one["metadata"]["name"])
+        case name if name not in {"Pod", "ReplicaSet", *_OF_ROWS}:
+            raise _not_deletable(kind)
+
+
+def _not_deletable(kind: Kind) -> InvalidInput:
+    return InvalidInput(f"{kind.plural} come and go by themselves; they cannot be deleted")
+
+
+def _check_unused(picture: Picture, noun: str, uid: str) -> None:
+    rows = picture.tables[f"{noun}s"]
+    name = family_of(rows[uid])
+    versions = [row for row in rows.values() if family_of(row) == name]
+    users = sorted(
+        user.spec.name
+        for user in (*picture.services.values(), *picture.tables["cron_jobs"].values())
+        if any(refers_to(one, row) for one in REFERENCES[noun](task_spec(user)) for row in versions)
+    )
+    if users:
+        raise InUse(
+            f"{noun} {name!r} is used by {', '.join(users)}", remedy="update or remove these first"
+        )
+
+
+def _check_node(node: Node, name: str) -> None:
+    if node.HasField("manager") or node.spec.role == NODE_ROLE_MANAGER:
+        raise WrongState(
+            f"{name} is a manager", remedy=f"demote it first: swarmpy node demote {name}"
+        )
+    if node.status.state != NODE_STATE_DOWN:
+        raise WrongState(
+            f"{name} is not down",
+            remedy=f"run swarmpy leave on it, or swarmpy node rm --force {name}",
+        )
+
+
+def _stored_names(picture: Picture, kind: Kind, uid: str) -> list[ObjectName]:
+    """Return the names under which DeleteObjects knows an object. Raises InvalidInput."""
+    if kind.name in _SAID:
+        return [ObjectName(kind=_SAID[kind.name], name=picture.services[uid].spec.name)]
+    table, noun = _BY_NAME[kind.name]
+    if uid not in picture.tables[table]:
+        raise InvalidInput(f"{uid} is always there; it cannot be deleted")
+    return [ObjectName(kind=noun, name=name) for name in _parts(picture, table, uid).values()]
 
 
 def _parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
@@ -113,6 +185,22 @@ async def _pod(client: Client, picture: Picture, task_id: str) -> Row:
         return "services", service.id
     await client.remove_task(task_id)
     return "tasks", task_id
+
+
+async def _pod_with_grace(
+    client: Client, picture: Picture, pod: Object, grace_s: int, warn: Callable[[str], object]
+) -> Row:
+    """Stop a task with another grace period, and warn where that cannot take effect."""
+    task: Task = picture.tasks[pod["metadata"]["uid"]]
+    if task.node_id:
+        await client.remove_task(task.id, stop_grace_s=grace_s)
+        with suppress(NotFound):  # it has already ended
+            if (await client.task(task.id)).spec.containers[0].stop_grace_s != grace_s:
+                why = "it is already stopping" if wanted_stopped(task) else "the leader is too old"
+                warn(f"pod {pod['metadata']['name']} keeps its own grace period: {why}")
+        if not is_bare(picture.services[task.service_id]):
+            return "tasks", task.id
+    return await _pod(client, picture, task.id)
 
 
 async def _replica_set(client: Client, picture: Picture, uid: str) -> list[Row]:

@@ -11,7 +11,7 @@ from swarmpy.core.file_versions import family_of
 from swarmpy.errors import InvalidInput
 from swarmpy.facade.carry_over import carry_over
 from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.manifest.kubernetes.load import UnknownFields, load_objects
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -26,12 +26,19 @@ FIELD_OF = {
 """Table -> the field of a stack's spec that has its rows' specs."""
 
 
-async def rewrite(
-    client: Client, picture: Picture, before: Object, after: str, reason: str
+async def rewrite(  # noqa: PLR0913  the last two are the options of a request
+    client: Client,
+    picture: Picture,
+    before: Object,
+    after: str,
+    reason: str,
+    *,
+    dry_run: bool = False,
+    unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> None:
     """Change the row behind an object as `after`, the manifest that became of it, differs.
 
-    `reason` is remembered with the revision.
+    `reason` is remembered with the revision. A dry run only validates the change.
 
     Raises:
         InvalidInput: it cannot be changed, or not in this manner.
@@ -48,24 +55,28 @@ async def rewrite(
     spec = type(row.spec)()
     spec.CopyFrom(row.spec)
     name = before["metadata"]["name"]
-    carry_over(_read(name, json.dumps(before), table), _read(name, after, table), spec)
+    old, new = (_read(name, text, table, unknown_fields) for text in (json.dumps(before), after))
+    carry_over(old, new, spec)
     spec.name = family_of(row) if isinstance(row, Config) else row.spec.name
-    if table == "services":
+    if table in {"configs", "network_policies"}:
+        if not row.stack_id:
+            raise InvalidInput(f"{spec.name} is in no stack", remedy="its own command changes it")
+        stack = StackSpec(name=picture.tables["stacks"][row.stack_id].name)
+        getattr(stack, FIELD_OF[table]).append(spec)
+        request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
+        await client.apply_objects(request)
+    elif dry_run:
+        return
+    elif table == "services":
         await client.update_service(uid, spec, version=row.version, reason=reason)
     elif table == "cron_jobs":
         await client.update_cron_job(uid, spec, version=row.version)
-    elif table == "load_balancers":
-        await client.update_load_balancer(spec, version=row.version)
-    elif row.stack_id:
-        stack = StackSpec(name=picture.tables["stacks"][row.stack_id].name)
-        getattr(stack, FIELD_OF[table]).append(spec)
-        await client.apply_objects(ApplyObjectsRequest(stacks=[stack], reason=reason))
     else:
-        raise InvalidInput(f"{spec.name} is in no stack", remedy="its own command changes it")
+        await client.update_load_balancer(spec, version=row.version)
 
 
-def _read(name: str, manifest: str, table: str) -> Any:
+def _read(name: str, manifest: str, table: str, unknown_fields: UnknownFields) -> Any:
     """Return the spec that a manifest of one object asks for. Raises InvalidManifest."""
-    [stack] = load_objects([(name, manifest)]).asked.stacks.values()
+    [stack] = load_objects([(name, manifest)], unknown_fields=unknown_fields).asked.stacks.values()
     [spec] = getattr(stack, FIELD_OF[table])
     return spec

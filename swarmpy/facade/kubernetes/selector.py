@@ -7,13 +7,23 @@ status.phase=Running,spec.nodeName!=host-1
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from swarmpy.errors import InvalidInput
 from swarmpy.facade.kubernetes.columns import text
 from swarmpy.facade.kubernetes.swarm import Object
 
+BOOLEAN_FIELDS = frozenset({"spec.hostNetwork", "spec.unschedulable"})
+STANDARD_FIELDS = BOOLEAN_FIELDS | {
+    "involvedObject.apiVersion", "involvedObject.fieldPath", "involvedObject.kind",
+    "involvedObject.name", "involvedObject.namespace", "involvedObject.resourceVersion",
+    "involvedObject.uid", "metadata.name", "metadata.namespace", "reason", "reportingComponent",
+    "source", "spec.clusterIP", "spec.nodeName", "spec.restartPolicy", "spec.schedulerName",
+    "spec.serviceAccountName", "spec.type", "status.nominatedNodeName", "status.phase",
+    "status.podIP", "status.podIPs", "status.replicas", "status.successful", "type",
+}  # fmt: skip
+"""The field labels of Kubernetes. They are valid even while no object has the field."""
 _KEY = r"[A-Za-z0-9][\w./-]*"
 _SET = re.compile(rf"({_KEY})\s+(in|notin)\s*\(([^()]*)\)")
 _EQUALITY = re.compile(rf"({_KEY})\s*(==|=|!=)\s*([\w.-]*)")
@@ -46,13 +56,40 @@ def field_selector(typed: str) -> Callable[[Object], bool]:
     Raises:
         InvalidInput
     """
-    asked = []
+    terms = list(_field_terms(typed))
+    return lambda one: all(_has(one, path, value) is not no for path, no, value in terms)
+
+
+def check_selectors(labels: str, fields: str, objects: Collection[Object]) -> None:
+    """Reject selectors that would match everything by mistake, such as `metadata.nmae!=keep`.
+
+    `objects` are all objects of the kind. Raises InvalidInput.
+    """
+    for typed in (labels, fields):
+        if typed.strip() and not typed.replace(",", "").strip():
+            raise InvalidInput(f"invalid selector {typed!r}: it has no requirement")
+    for path, _, _ in _field_terms(fields):
+        is_known = path in STANDARD_FIELDS or any(text(one, *path.split(".")) for one in objects)
+        if objects and not is_known:
+            raise InvalidInput(
+                f"field label not supported: {path}", remedy="use a field such as metadata.name"
+            )
+
+
+def _field_terms(typed: str) -> Iterator[tuple[str, bool, str]]:
+    """Yield the path of each term, whether it is negated, and its value."""
     for part in filter(None, typed.split(",")):
         path, equals, value = part.partition("=")
         if not equals or not path.strip("! "):
             raise InvalidInput(f"{part!r} is no field selector; write status.phase=Running")
-        asked.append((path.rstrip("!").split("."), path.endswith("!"), value.removeprefix("=")))
-    return lambda one: all((text(one, *path) == value) is not no for path, no, value in asked)
+        yield path.rstrip("!"), path.endswith("!"), value.removeprefix("=")
+
+
+def _has(one: Object, path: str, value: str) -> bool:
+    found = text(one, *path.split("."))
+    if path in BOOLEAN_FIELDS:
+        return (found or "false").lower() == (value or "false").lower()
+    return found == value
 
 
 def has_labels(one: Object, wanted: Mapping[str, str]) -> bool:

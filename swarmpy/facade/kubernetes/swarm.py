@@ -13,7 +13,7 @@ from swarmpy.core.tell import node_name
 from swarmpy.facade.kubernetes.template import Template, template
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.pb.types_pb2 import NODE_STATE_READY, PortConfig
+from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
 
 Object: TypeAlias = dict[str, Any]
 """What Kubernetes would answer in JSON."""
@@ -66,10 +66,24 @@ class Swarm:
         service_id = of.id if isinstance(of, Service) else of.service_id
         found = self._templates.get((service_id, of.spec_version))
         if found is None:
-            spec = of.spec.task if isinstance(of, Service) else of.spec
+            spec = of.spec.task if isinstance(of, Service) else self._original_spec(of)
             found = self.made_like(self.service(service_id), spec, of.ports)
             self._templates[service_id, of.spec_version] = found
         return found
+
+    def _original_spec(self, task: Task) -> TaskSpec:
+        """Return the spec of a task's version. A deletion may override the task's grace period,
+        which must not change the template hash in the names of pods.
+        """
+        if task.desired_state != TASK_STATE_REMOVE:
+            return task.spec
+        service = self.service(task.service_id)
+        if service is not None and service.spec_version == task.spec_version:
+            return service.spec.task
+        for other in self._picture.tasks_of(task.service_id):
+            if other.spec_version == task.spec_version and other.desired_state != TASK_STATE_REMOVE:
+                return other.spec
+        return task.spec
 
     def made_like(
         self, service: Service | None, spec: TaskSpec, ports: Iterable[PortConfig] = ()

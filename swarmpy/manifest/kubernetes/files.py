@@ -31,6 +31,11 @@ def read_secret(
     """Read a Secret; `stringData` comes before `data`, as in Kubernetes."""
     entries = {**_decoded(item, "data"), **_plain(item, "stringData")}
     item.text("type")
+    if "sizes" in item.names() and (data := item.section("data")) is not None:
+        # The API shows a Secret with `sizes` and null values. Storing that would erase them.
+        for name in data.names():
+            if not data.has(name) and not entries.get(name):
+                data.fault(name, "is redacted", remedy="give the value of every key")
     context.ignore(item, IGNORED)
     spec = SecretSpec(name=metadata.stored_name, labels=metadata.labels, entries=entries)
     asked.stack(metadata).secrets.append(spec)

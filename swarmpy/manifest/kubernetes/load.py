@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.json_text import json_as_yaml
@@ -18,11 +19,34 @@ from swarmpy.manifest.kubernetes.slash_comments import read_tolerantly
 from swarmpy.manifest.kubernetes.volume_claims import bind
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import is_nothing
-from swarmpy.manifest.tree import Fields, Scalar, Value
+from swarmpy.manifest.tree import Fields, Place, Scalar, Value
 
 _OF_HELM = re.compile(r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )")
 _NEXT_IN_JSON = re.compile(r"(?<=\})(\s*\n)(?=\{)")
 """Where an object ends and another begins, as jq writes them: YAML wants to be told."""
+
+
+UNKNOWN_FIELD = "ignored unknown field"
+
+
+class UnknownFields(Enum):
+    """How fields that no reader knows are handled: `fieldValidation` in Kubernetes."""
+
+    REJECT = auto()
+    WARN = auto()
+    IGNORE = auto()
+
+
+class _Problems(Problems):
+    def __init__(self, unknown_fields: UnknownFields) -> None:
+        super().__init__()
+        self._unknown_fields = unknown_fields
+
+    def unknown_key(self, place: Place, path: str, key: str, known: Iterable[str]) -> None:
+        if self._unknown_fields is UnknownFields.REJECT:
+            super().unknown_key(place, path, key, known)
+        elif self._unknown_fields is UnknownFields.WARN:
+            self.warn(place, path, f"{UNKNOWN_FIELD} {key!r}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +62,7 @@ def load_objects(
     namespace: str = "",
     values: Mapping[str, str] | None = None,
     new_ending: Callable[[], str] | None = None,
+    unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> LoadedObjects:
     """Return all that manifests ask for. `texts` are names of files, or what stands for them, and
     their texts; `namespace` is that of objects without one; `values` fill in <NAME> and ${NAME}.
@@ -46,7 +71,7 @@ def load_objects(
     Raises:
         InvalidManifest: every fault with its place; or there is no object.
     """
-    problems = Problems()
+    problems = _Problems(unknown_fields)
     context = Context(problems, namespace, new_ending)
     asked = Asked()
     documents: list[Value] = []

@@ -36,10 +36,6 @@ def wanted(request: Request, place: Place) -> Wanted:
     return place.wanted(asked.get("labelSelector", ""), asked.get("fieldSelector", ""))
 
 
-def is_dry(request: Request) -> bool:
-    return request.query_params.get("dryRun") == "All"
-
-
 def number(asked: Mapping[str, str], name: str, otherwise: float) -> float:
     """Return what a query says under a name. Raises InvalidInput."""
     try:
@@ -67,7 +63,7 @@ async def text_of(request: Request) -> str:
         body += piece
         if len(body) > BODY_BYTES:
             raise InvalidInput(f"a request may hold {BODY_BYTES >> 20} MiB")
-    if request.headers.get("content-type", "").startswith(PROTOBUF):
+    if body and request.headers.get("content-type", "").startswith(PROTOBUF):
         return json.dumps(read_binary(bytes(body)))
     try:
         return body.decode()

@@ -68,9 +68,10 @@ async def reviewed(client: Client, path: str, asked: Object) -> Object:
 
 
 async def require(client: Client, place: Place, verb: str) -> None:
-    """Raise PermissionDenied unless whoever asks may do that to a part of an object."""
+    """Raise PermissionDenied unless the caller may do that to an object or its subresource."""
     question = place.question(verb)
-    question.resource += f"/{place.part}"
+    if place.part:
+        question.resource += f"/{place.part}"
     answer = await client.check_access(question)
     if not answer.allowed:
         raise PermissionDenied(f"no role of {answer.user} has {answer.missing}")

@@ -6,7 +6,7 @@ request ─► place ─► reading | watching | writing | pods ─► object �
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 
 from starlette.applications import Starlette
@@ -18,13 +18,11 @@ from starlette.routing import Route, WebSocketRoute
 from starlette.websockets import WebSocket
 
 from swarmpy.client.client import Client
-from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.facade.kubernetes.api import discovery, pods, reviews, uses
 from swarmpy.facade.kubernetes.api.asked import (
     as_json,
     as_object,
-    checked,
-    is_dry,
     number,
     patch_type,
     refuse_pages,
@@ -32,16 +30,25 @@ from swarmpy.facade.kubernetes.api.asked import (
     wanted,
     wants_table,
 )
+from swarmpy.facade.kubernetes.api.deleting import delete
 from swarmpy.facade.kubernetes.api.last_applied import LastApplied
+from swarmpy.facade.kubernetes.api.options import (
+    DeleteOptions,
+    delete_options,
+    eviction_options,
+    reject_dry_run,
+    write_options,
+)
 from swarmpy.facade.kubernetes.api.place import Place, place_of
 from swarmpy.facade.kubernetes.api.reading import Listing, Listings, listings, look
 from swarmpy.facade.kubernetes.api.scale import scale_of
 from swarmpy.facade.kubernetes.api.status import failure, status_of, success
 from swarmpy.facade.kubernetes.api.table import table
 from swarmpy.facade.kubernetes.api.watching import LONGEST_S, Watch
-from swarmpy.facade.kubernetes.api.writing import Writer
-from swarmpy.facade.kubernetes.patches import PATCHES
+from swarmpy.facade.kubernetes.api.writing import Change, Writer
+from swarmpy.facade.kubernetes.patches import PATCHES, merged
 from swarmpy.facade.kubernetes.removal import TABLES, may_be_evicted
+from swarmpy.facade.kubernetes.selector import check_selectors
 from swarmpy.facade.kubernetes.swarm import Object, Swarm
 from swarmpy.facade.kubernetes.ui import files as ui
 from swarmpy.facade.kubernetes.wanted import pick
@@ -65,6 +72,20 @@ class Api:
         self._now_s = now_s
         self._listings = Listings()
         self._applied = LastApplied()
+        self.handlers: dict[tuple[str, str], Callable[[Request, Place], Awaitable[Response]]] = {
+            ("GET", ""): self._read,
+            ("GET", "status"): self._read,
+            ("POST", ""): self._written,
+            ("PUT", ""): self._written,
+            ("PATCH", ""): self._written,
+            ("DELETE", ""): self._removed,
+            ("POST", "eviction"): self._evicted,
+            ("GET", "scale"): self._read_scale,
+            ("PUT", "scale"): self._scaled,
+            ("PATCH", "scale"): self._scaled,
+            ("GET", "log"): self._said,
+        }
+        """By HTTP method and subresource. All but GET must honour dry runs; a test checks each."""
 
     def app(self, hosts: Sequence[str] = HERE) -> Starlette:
         """Return what an ASGI server serves to those who call it by one of these names."""
@@ -101,19 +122,7 @@ class Api:
 
     async def _of_objects(self, request: Request) -> Response:
         place = place_of(_path(request))
-        answer = {
-            ("GET", ""): self._read,
-            ("GET", "status"): self._read,
-            ("POST", ""): self._written,
-            ("PUT", ""): self._written,
-            ("PATCH", ""): self._written,
-            ("DELETE", ""): self._removed,
-            ("POST", "eviction"): self._evicted,
-            ("GET", "scale"): self._scaled,
-            ("PUT", "scale"): self._scaled,
-            ("PATCH", "scale"): self._scaled,
-            ("GET", "log"): self._said,
-        }.get((request.method, place.part))
+        answer = self.handlers.get((request.method, place.part))
         if answer is None:
             raise InvalidInput(
                 f"{request.method} is not for {place.part or 'that'} here",
@@ -130,7 +139,9 @@ class Api:
             return await self._watched(request, place)
         listing = Listing.of(await look(self._client, place, "list"), place)
         self._listings.keep(place, listing)
-        found = wanted(request, place).filter(place.kind, listing.by_uid.values())
+        selection = wanted(request, place)
+        check_selectors(selection.labels, selection.fields, listing.by_uid.values())
+        found = selection.filter(place.kind, listing.by_uid.values())
         return self._shown(request, place, found, listing.index)
 
     async def _find(self, place: Place) -> Object:
@@ -196,58 +207,55 @@ class Api:
             objects = pick(place.kind, objects, [place.name])
         return JSONResponse(await uses.uses_of(self._client, place, objects, self._now_s()))
 
+    async def _read_scale(self, _request: Request, place: Place) -> Response:
+        return JSONResponse(scale_of(await self._find(place)))
+
     # --- writing
 
-    def _writer(self, request: Request, place: Place) -> Writer:
-        return Writer(self._client, place, dry_run=is_dry(request))
-
     async def _written(self, request: Request, place: Place) -> Response:
-        writer, text, code = self._writer(request, place), await text_of(request), 200
+        text, code = await text_of(request), 200
+        options = write_options(request.query_params, text)
+        writer = Writer(self._client, place, options)
         if request.method == "POST":
             one, code = await writer.create(text), 201
-        elif request.method == "PUT":
-            after = as_object(text)
-            one = await writer.change(lambda _: after)
-        elif (kind := patch_type(request)) == "apply":
+        elif request.method == "PATCH" and patch_type(request) == "apply":
             one = await writer.apply(text)
         else:
-            part = as_json(text)
-            one = await writer.change(lambda before: PATCHES[kind](before, part))
-        self._applied.note(one, writer.asked)
-        answer = JSONResponse(one, code)
-        for warning in writer.warnings:
-            answer.raw_headers.append((b"warning", f"299 - {json.dumps(warning)}".encode()))
-        return answer
+            one = await writer.change(_change(request, text))
+        if not options.dry_run:
+            self._applied.note(one, writer.asked)
+        return _with_warnings(JSONResponse(one, code), writer.warnings)
+
+    async def _scaled(self, request: Request, place: Place) -> Response:
+        text = await text_of(request)
+        writer = Writer(self._client, place, write_options(request.query_params, text))
+        scale = await writer.scale(_change(request, text))
+        return _with_warnings(JSONResponse(scale), writer.warnings)
 
     async def _removed(self, request: Request, place: Place) -> Response:
-        found = await self._writer(request, place).remove(wanted(request, place))
-        if not place.name:
-            return self._shown(request, place, found, 0)
-        if place.kind.name in GIVEN_BACK:
-            return JSONResponse(found[0])
-        return JSONResponse(success(place.kind.plural, place.name, found[0]["metadata"]["uid"]))
+        options = delete_options(request.query_params, await text_of(request))
+        return await self._delete(request, place, options)
 
     async def _evicted(self, request: Request, place: Place) -> Response:
+        if place.kind.name != "Pod":
+            raise NotFound(f"a {place.kind.name} has no eviction subresource")
+        options = eviction_options(request.query_params, await text_of(request), place.name)
         picture = await look(self._client, place, "get", TABLES)
         if not may_be_evicted(picture, await self._find(place)):
             busy = f"a disruption budget keeps {place.name} where it is for now"
             return JSONResponse(failure(429, "TooManyRequests", busy), 429)
-        return await self._removed(request, place)
+        return await self._delete(request, place, options)
 
-    async def _scaled(self, request: Request, place: Place) -> Response:
-        one = await self._find(place)
-        scale = scale_of(one)
-        if request.method != "GET":
-            said = as_json(await text_of(request))
-            if request.method == "PATCH":
-                said = PATCHES[patch_type(request)](scale, said)
-            replicas = checked(said).get("spec", {}).get("replicas", 0)
-            if not isinstance(replicas, int):
-                raise InvalidInput(f"spec.replicas: found {replicas!r}, expected a whole number")
-            scale["spec"] = {"replicas": replicas}
-            if not is_dry(request):
-                await self._client.scale(one["metadata"]["uid"], replicas)
-        return JSONResponse(scale)
+    async def _delete(self, request: Request, place: Place, options: DeleteOptions) -> Response:
+        found, warnings = await delete(self._client, place, wanted(request, place), options)
+        if not place.name:
+            response = self._shown(request, place, found, 0)
+        elif place.kind.name in GIVEN_BACK:
+            response = JSONResponse(found[0])
+        else:
+            uid = found[0]["metadata"]["uid"]
+            response = JSONResponse(success(place.kind.plural, place.name, uid))
+        return _with_warnings(response, warnings)
 
     # --- inside pods
 
@@ -260,6 +268,7 @@ class Api:
     async def _converse(self, socket: WebSocket) -> None:
         try:
             refuse_pages(socket.headers)
+            reject_dry_run(socket.query_params)
             place = place_of(_path(socket))
             serve = await pods.inside(self._client, place, await self._find(place))
         except SwarmPyError as error:
@@ -271,6 +280,22 @@ class Api:
 def _path(call: HTTPConnection) -> str:
     """Return what is asked for, wherever the API begins."""
     return f"/{call.path_params['path']}"
+
+
+def _change(request: Request, text: str) -> Change:
+    """Return the function that a PUT or PATCH applies to the current object."""
+    if request.method == "PUT":
+        replacement = as_object(text)
+        return lambda _: replacement
+    # Server-side apply only gets here for a scale, where it is the same as a merge patch.
+    patch, body = PATCHES.get(patch_type(request), merged), as_json(text)
+    return lambda current: patch(current, body)
+
+
+def _with_warnings(response: Response, warnings: Iterable[str]) -> Response:
+    for warning in dict.fromkeys(warnings):
+        response.raw_headers.append((b"warning", f"299 - {json.dumps(warning)}".encode()))
+    return response
 
 
 def _refusal(error: SwarmPyError) -> Response:

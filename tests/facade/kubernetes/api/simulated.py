@@ -1,0 +1,113 @@
+"""The Kubernetes API in front of a simulated swarm: real manager and agents, virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from swarmpy.client.client import Client
+from swarmpy.client.connection import Connection
+from swarmpy.facade.kubernetes.api.server import Api
+from swarmpy.manager.forwarding import FOR_ACCOUNT
+from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.testing.memory_transport import MemoryTransport
+from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
+from swarmpy.testing.virtual_loop import run
+
+JSON = "application/json"
+MERGE_PATCH = "application/merge-patch+json"
+PROTOBUF = "application/vnd.kubernetes.protobuf"
+CORE = "/api/v1/namespaces/shop"
+APPS = "/apis/apps/v1/namespaces/shop"
+OBJECTS = Path(__file__).with_name("objects.yaml").read_text()
+
+
+def manifests(name):
+    """Return kind -> manifest, with names that start with `name`."""
+    return {one["kind"]: one for one in yaml.safe_load_all(OBJECTS.replace("NAME", name))}
+
+
+@dataclass(frozen=True)
+class Reply:
+    code: int
+    body: Any
+    warnings: list[str]
+
+
+class SimulatedApi:
+    def __init__(self, swarm, account_id=""):
+        self.swarm = swarm
+        transport = MemoryTransport(swarm.network, PEOPLE, swarm.hosts["m1"].identity)
+        metadata = [(FOR_ACCOUNT, account_id)]
+        self.client = Client(Connection([f"m1:{API_PORT}"], transport.channel, metadata=metadata))
+        self.api = Api(self.client, swarm.hosts["m1"].clock.now)
+        self._app = self.api.app()
+
+    @property
+    def store(self):
+        return self.swarm.stores()["m1"]
+
+    def state(self):
+        """Return the commit index and the serialized store."""
+        return self.store.index, b"".join(self.store.as_bytes())
+
+    async def apply(self, *objects, container_labels=()):
+        text = yaml.safe_dump_all(objects)
+        request = load_objects([("objects", text)], namespace="shop").asked.request()
+        for service in request.stacks[0].services:
+            service.task.containers[0].labels.update(dict(container_labels))
+        await self.client.apply_objects(request)
+
+    async def populate(self):
+        """Create the objects called `old` in namespace `shop`, and wait for the store to settle."""
+        old = manifests("old")
+        del old["PersistentVolume"]  # The claim `mounted` gets one when its pod starts.
+        mounted = manifests("mounted")["PersistentVolumeClaim"]
+        await self.apply(*old.values(), mounted, manifests("new")["Deployment"] | _named("target"))
+        await self.swarm.run_for(15)
+
+    async def __call__(self, method, url, body=None, content_type=JSON):
+        path, _, query = url.partition("?")
+        if not isinstance(body, bytes):
+            body = b"" if body is None else json.dumps(body).encode()
+        scope = {
+            "type": "http",
+            "method": method,
+            "path": path,
+            "query_string": query.encode(),
+            "headers": [(b"host", b"localhost"), (b"content-type", content_type.encode())],
+        }
+        incoming, sent = asyncio.Queue(), []
+        incoming.put_nowait({"type": "http.request", "body": body})
+
+        async def send(message):
+            sent.append(message)
+
+        await self._app(scope, incoming.get, send)
+        start, *chunks = sent
+        warnings = [value.decode() for name, value in start["headers"] if name == b"warning"]
+        return Reply(start["status"], json.loads(b"".join(one["body"] for one in chunks)), warnings)
+
+
+def _named(name):
+    return {"metadata": {"name": name}}
+
+
+def with_api(scenario):
+    """Run `scenario(api)` against a populated swarm of one manager and two workers."""
+
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=2) as swarm:
+            api = SimulatedApi(swarm)
+            await api.populate()
+            try:
+                await scenario(api)
+            finally:
+                await api.client.close()
+
+    run(main, 1)
