@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.kubernetes.asked import Asked
 from swarmpy.manifest.kubernetes.context import Context
 from swarmpy.manifest.kubernetes.located import check_stacks
@@ -17,11 +19,34 @@ from swarmpy.manifest.kubernetes.slash_comments import read_tolerantly
 from swarmpy.manifest.kubernetes.volume_claims import bind
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import is_nothing
-from swarmpy.manifest.tree import Fields, Scalar, Value
+from swarmpy.manifest.tree import Fields, Place, Scalar, Value
 
 _OF_HELM = re.compile(r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )")
 _NEXT_IN_JSON = re.compile(r"(?<=\})(\s*\n)(?=\{)")
 """Where an object ends and another begins, as jq writes them: YAML wants to be told."""
+
+
+UNKNOWN_FIELD = "ignored unknown field"
+
+
+class UnknownFields(Enum):
+    """How fields that no reader knows are handled: `fieldValidation` in Kubernetes."""
+
+    REJECT = auto()
+    WARN = auto()
+    IGNORE = auto()
+
+
+class _Problems(Problems):
+    def __init__(self, unknown_fields: UnknownFields) -> None:
+        super().__init__()
+        self._unknown_fields = unknown_fields
+
+    def unknown_key(self, place: Place, path: str, key: str, known: Iterable[str]) -> None:
+        if self._unknown_fields is UnknownFields.REJECT:
+            super().unknown_key(place, path, key, known)
+        elif self._unknown_fields is UnknownFields.WARN:
+            self.warn(place, path, f"{UNKNOWN_FIELD} {key!r}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +62,7 @@ def load_objects(
     namespace: str = "",
     values: Mapping[str, str] | None = None,
     new_ending: Callable[[], str] | None = None,
+    unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> LoadedObjects:
     """Return all that manifests ask for. `texts` are names of files, or what stands for them, and
     their texts; `namespace` is that of objects without one; `values` fill in <NAME> and ${NAME}.
@@ -45,7 +71,7 @@ def load_objects(
     Raises:
         InvalidManifest: every fault with its place; or there is no object.
     """
-    problems = Problems()
+    problems = _Problems(unknown_fields)
     context = Context(problems, namespace, new_ending)
     asked = Asked()
     documents: list[Value] = []
@@ -53,7 +79,7 @@ def load_objects(
         for name, value in (values or {}).items():
             text = text.replace(f"<{name}>", value).replace(f"${{{name}}}", value)  # noqa: PLW2901
         try:
-            documents += read_tolerantly(_NEXT_IN_JSON.sub(r"\1--- ", text), file, problems)
+            documents += _documents(text, file, problems)
         except InvalidManifest as wrong:
             if _OF_HELM.search(text):
                 remedy = "render it first: helm template CHART | swarmpy apply -f -"
@@ -75,6 +101,16 @@ def load_objects(
     if not asked.objects:
         raise InvalidManifest("\n".join(["no object to apply", *problems.warnings]))
     return LoadedObjects(asked, problems.warnings)
+
+
+def _documents(text: str, file: str, problems: Problems) -> list[Value]:
+    """Return the documents of a file. Separators are only added to text that is invalid as is."""
+    try:
+        return read_tolerantly(text, file, problems)
+    except InvalidManifest:
+        if not _NEXT_IN_JSON.search(text):
+            raise
+    return read_tolerantly(_NEXT_IN_JSON.sub(r"\1--- ", json_as_yaml(text)), file, problems)
 
 
 def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:

@@ -36,10 +36,6 @@ def wanted(request: Request, place: Place) -> Wanted:
     return place.wanted(asked.get("labelSelector", ""), asked.get("fieldSelector", ""))
 
 
-def is_dry(request: Request) -> bool:
-    return request.query_params.get("dryRun") == "All"
-
-
 def number(asked: Mapping[str, str], name: str, otherwise: float) -> float:
     """Return what a query says under a name. Raises InvalidInput."""
     try:
@@ -67,9 +63,12 @@ async def text_of(request: Request) -> str:
         body += piece
         if len(body) > BODY_BYTES:
             raise InvalidInput(f"a request may hold {BODY_BYTES >> 20} MiB")
-    if request.headers.get("content-type", "").startswith(PROTOBUF):
+    if body and request.headers.get("content-type", "").startswith(PROTOBUF):
         return json.dumps(read_binary(bytes(body)))
-    return body.decode(errors="replace")
+    try:
+        return body.decode()
+    except UnicodeDecodeError as error:
+        raise InvalidInput(f"invalid request body: byte {error.start} is not UTF-8") from None
 
 
 def as_json(text: str) -> Any:
