@@ -428,20 +428,24 @@ class Welcome(_message.Message):
 
     HEARTBEAT_S_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
+    ACCEPTS_VOLUME_INVENTORY_FIELD_NUMBER: _builtins.int
     NOW_MS_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     node_id: _builtins.str
+    accepts_volume_inventory: _builtins.bool
+    """older leaders end the session on that message"""
     now_ms: _builtins.int
     def __init__(
         self,
         *,
         heartbeat_s: _builtins.float = ...,
         node_id: _builtins.str = ...,
+        accepts_volume_inventory: _builtins.bool = ...,
         now_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_s", b"heartbeat_s", "node_id", b"node_id", "now_ms", b"now_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_volume_inventory", b"accepts_volume_inventory", "heartbeat_s", b"heartbeat_s", "node_id", b"node_id", "now_ms", b"now_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
