@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import os
 import random
-import shutil
 import signal
 import subprocess
 import sys
@@ -27,6 +26,7 @@ from swarmpy.daemon.key_source import AnySource
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.new_node import all_or_nothing, check_place, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, load, save
+from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
 from swarmpy.errors import SwarmPyError, TimedOut
 from swarmpy.ids import IdSource
@@ -157,7 +157,7 @@ def leave(settings: Settings) -> None:
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
     subprocess.run(wipe, check=False)
     _forget_key(settings)
-    shutil.rmtree(settings.state_dir, ignore_errors=True)
+    remove_state(settings.state_dir)
 
 
 def stop(settings: Settings) -> None:

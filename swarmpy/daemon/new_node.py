@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import random
-import shutil
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from swarmpy.daemon.data_plane import choose
 from swarmpy.daemon.engine import check_engine
 from swarmpy.daemon.key_source import AnySource
 from swarmpy.daemon.settings import Settings, is_member
+from swarmpy.daemon.state_volumes import holds_only_volumes, remove_state
 from swarmpy.errors import StorageFull, WrongState
 from swarmpy.observe.port_holder import port_holder
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -42,7 +42,7 @@ def check_place(settings: Settings, disk: Disk) -> None:
             f"this machine is in a swarm already: {settings.state_dir}",
             remedy="swarmpy leave first, or give another --state-dir",
         )
-    if disk.list_dir(settings.state_dir):
+    if disk.list_dir(settings.state_dir) and not holds_only_volumes(settings.state_dir):
         raise WrongState(
             f"{settings.state_dir} is not empty, and a node that leaves removes its directory",
             remedy="give a --state-dir that is new or empty",
@@ -108,7 +108,7 @@ def all_or_nothing(settings: Settings, disk: Disk) -> Iterator[contextlib.ExitSt
     stack.
     """
     with contextlib.ExitStack() as undo:
-        undo.callback(shutil.rmtree, settings.state_dir, ignore_errors=True)
+        undo.callback(remove_state, settings.state_dir)
         with _writing(settings):
             disk.make_dir(settings.state_dir)
             yield undo
