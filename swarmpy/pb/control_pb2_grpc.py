@@ -341,6 +341,16 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.FromString,
                 _registered_method=True)
+        self.ReattachVolume = channel.unary_unary(
+                '/swarmpy.v1.Control/ReattachVolume',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+                _registered_method=True)
+        self.ResolveImages = channel.unary_unary(
+                '/swarmpy.v1.Control/ResolveImages',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.FromString,
+                _registered_method=True)
         self.DeployStack = channel.unary_unary(
                 '/swarmpy.v1.Control/DeployStack',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.DeployStackRequest.SerializeToString,
@@ -810,6 +820,20 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReattachVolume(self, request, context):
+        """Binds a pinned or slot volume to another node that reports holding its data.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResolveImages(self, request, context):
+        """Looks up the digests of image tags at their registries, with the swarm's credentials.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeployStack(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1241,6 +1265,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveVolume,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.SerializeToString,
+            ),
+            'ReattachVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReattachVolume,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_objects__pb2.Volume.SerializeToString,
+            ),
+            'ResolveImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResolveImages,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.SerializeToString,
             ),
             'DeployStack': grpc.unary_unary_rpc_method_handler(
                     servicer.DeployStack,
@@ -2985,6 +3019,60 @@ class Control:
             '/swarmpy.v1.Control/RemoveVolume',
             swarmpy_dot_pb_dot_control__pb2.RemoveVolumeRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.RemoveVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReattachVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ReattachVolume',
+            swarmpy_dot_pb_dot_control__pb2.ReattachVolumeRequest.SerializeToString,
+            swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResolveImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ResolveImages',
+            swarmpy_dot_pb_dot_control__pb2.ResolveImagesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.ResolveImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -99,6 +99,10 @@ class ControlStub:
     ListVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListVolumesRequest, _control_pb2.ListVolumesResponse]
     GetVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetVolumeRequest, _control_pb2.VolumeSummary]
     RemoveVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]
+    ReattachVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]
+    """Binds a pinned or slot volume to another node that reports holding its data."""
+    ResolveImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]
+    """Looks up the digests of image tags at their registries, with the swarm's credentials."""
     DeployStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]
     ListStacks: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListStacksRequest, _control_pb2.ListStacksResponse]
     GetStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]
@@ -197,6 +201,10 @@ class ControlAsyncStub(ControlStub):
     ListVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListVolumesRequest, _control_pb2.ListVolumesResponse]  # type: ignore[assignment]
     GetVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.GetVolumeRequest, _control_pb2.VolumeSummary]  # type: ignore[assignment]
     RemoveVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveVolumeRequest, _control_pb2.RemoveVolumeResponse]  # type: ignore[assignment]
+    ReattachVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.ReattachVolumeRequest, _objects_pb2.Volume]  # type: ignore[assignment]
+    """Binds a pinned or slot volume to another node that reports holding its data."""
+    ResolveImages: _aio.UnaryUnaryMultiCallable[_control_pb2.ResolveImagesRequest, _control_pb2.ResolveImagesResponse]  # type: ignore[assignment]
+    """Looks up the digests of image tags at their registries, with the swarm's credentials."""
     DeployStack: _aio.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     ListStacks: _aio.UnaryUnaryMultiCallable[_control_pb2.ListStacksRequest, _control_pb2.ListStacksResponse]  # type: ignore[assignment]
     GetStack: _aio.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]  # type: ignore[assignment]
@@ -658,6 +666,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveVolumeResponse, _abc.Awaitable[_control_pb2.RemoveVolumeResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ReattachVolume(
+        self,
+        request: _control_pb2.ReattachVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_objects_pb2.Volume, _abc.Awaitable[_objects_pb2.Volume]]:
+        """Binds a pinned or slot volume to another node that reports holding its data."""
+
+    @_abc_1.abstractmethod
+    def ResolveImages(
+        self,
+        request: _control_pb2.ResolveImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ResolveImagesResponse, _abc.Awaitable[_control_pb2.ResolveImagesResponse]]:
+        """Looks up the digests of image tags at their registries, with the swarm's credentials."""
 
     @_abc_1.abstractmethod
     def DeployStack(

@@ -526,8 +526,8 @@ Global___JobStatus: _TypeAlias = JobStatus  # noqa: Y015
 
 @_typing.final
 class ImagePins(_message.Message):
-    """What the tags of a service's images mean for one version of its spec: the first node that has
-    an image says so, and the tasks that follow run the same.
+    """The digests that one version of a service's spec runs. They come from a registry lookup, from
+    the previous version, or from the first node that has the image.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -554,18 +554,24 @@ class ImagePins(_message.Message):
 
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     DIGESTS_FIELD_NUMBER: _builtins.int
+    RESOLVED_FIELD_NUMBER: _builtins.int
     spec_version: _builtins.int
     @_builtins.property
     def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def resolved(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the images whose digest came from a registry lookup"""
+
     def __init__(
         self,
         *,
         spec_version: _builtins.int = ...,
         digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        resolved: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "spec_version", b"spec_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "resolved", b"resolved", "spec_version", b"spec_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -574,6 +580,26 @@ Global___ImagePins: _TypeAlias = ImagePins  # noqa: Y015
 @_typing.final
 class Service(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PreviousImageDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
@@ -598,6 +624,7 @@ class Service(_message.Message):
     VIRTUAL_ADDRESSES_FIELD_NUMBER: _builtins.int
     VIRTUAL_ADDRESS_ERROR_FIELD_NUMBER: _builtins.int
     PROVEN_REVISION_FIELD_NUMBER: _builtins.int
+    PREVIOUS_IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -643,6 +670,10 @@ class Service(_message.Message):
     def virtual_addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___VirtualAddress]:
         """one for each network its tasks have addresses on"""
 
+    @_builtins.property
+    def previous_image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """the digests that previous_spec ran"""
+
     def __init__(
         self,
         *,
@@ -669,10 +700,11 @@ class Service(_message.Message):
         virtual_addresses: _abc.Iterable[Global___VirtualAddress] | None = ...,
         virtual_address_error: _builtins.str = ...,
         proven_revision: _builtins.int = ...,
+        previous_image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_pins", b"image_pins", "job", b"job", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1397,6 +1429,26 @@ class StackRevision(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class SpecVersionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -1410,6 +1462,7 @@ class StackRevision(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     OUTCOME_MESSAGE_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1436,6 +1489,10 @@ class StackRevision(_message.Message):
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image reference -> digest that this revision ran"""
 
+    @_builtins.property
+    def spec_versions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """service name -> its spec_version after this deployment"""
+
     def __init__(
         self,
         *,
@@ -1452,10 +1509,11 @@ class StackRevision(_message.Message):
         outcome: Global___RevisionOutcome.ValueType = ...,
         outcome_message: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1645,6 +1703,7 @@ class Volume(_message.Message):
     REMOVING_FIELD_NUMBER: _builtins.int
     MADE_LIKE_FIELD_NUMBER: _builtins.int
     CANDIDATE_NODE_IDS_FIELD_NUMBER: _builtins.int
+    CONFIRMED_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1658,6 +1717,8 @@ class Volume(_message.Message):
     """its nodes remove it first, then it goes"""
     made_like: _builtins.str
     """of one made for a slot: the name of the declaration"""
+    confirmed_at_ms: _builtins.int
+    """when it was reattached, or its node was last connected while another reported a copy"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -1683,10 +1744,11 @@ class Volume(_message.Message):
         removing: _builtins.bool = ...,
         made_like: _builtins.str = ...,
         candidate_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        confirmed_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "created_at_ms", b"created_at_ms", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["candidate_node_ids", b"candidate_node_ids", "confirmed_at_ms", b"confirmed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_like", b"made_like", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
