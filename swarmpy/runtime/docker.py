@@ -33,7 +33,7 @@ from swarmpy.runtime.docker_exec import exec_body, run_exec
 from swarmpy.runtime.docker_logs import read_logs
 from swarmpy.runtime.docker_state import container_of
 from swarmpy.runtime.docker_usage import read_usage
-from swarmpy.runtime.docker_volumes import ended_with, remove_volume
+from swarmpy.runtime.docker_volumes import ended_with, remove_volume, volume_ids
 from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.host_counts import host_counts
 from swarmpy.runtime.pod_config import CONTAINER_LABEL
@@ -199,6 +199,9 @@ class DockerRuntime:
     async def remove(self, task_id: str) -> None:
         await self._containers.remove(task_id)
         self._events.wake(task_id)
+
+    async def volume_ids(self) -> frozenset[str]:
+        return await volume_ids(self._engine, self._node_id)
 
     async def remove_volume(self, volume: Volume) -> None:
         for task_id in await ended_with(self._engine, volume, self._node_id):

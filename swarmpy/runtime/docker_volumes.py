@@ -12,7 +12,7 @@ from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.runtime.container_config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker_engine import Engine
-from swarmpy.runtime.volume_name import volume_name
+from swarmpy.runtime.volume_name import volume_id, volume_name
 
 VOLUME_LABEL = "swarmpy.volume"
 LOCAL = "local"
@@ -38,6 +38,32 @@ def _led(mount: Json, volume: Volume, node_id: str) -> Json:
     driver = {"Name": volume.spec.driver or LOCAL, "Options": dict(volume.spec.options)}
     options = {**mount.get("VolumeOptions", {}), "Labels": labels, "DriverConfig": driver}
     return {**mount, "Source": volume_name(volume), "VolumeOptions": options}
+
+
+async def volume_ids(engine: Engine, node_id: str) -> frozenset[str]:
+    """Return the ids of the engine's pinned and slot volumes that nobody but this node uses.
+
+    Another user is a node that shares the engine, or a container left over from a previous identity
+    of this machine. Reattaching such a volume would give it two writers.
+    """
+
+    def find(client: APIClient) -> frozenset[str]:
+        labelled = client.volumes(filters={"label": VOLUME_LABEL})["Volumes"] or ()
+        ids = {
+            one["Name"]: one["Labels"][VOLUME_LABEL]
+            for one in labelled
+            if volume_id(one["Name"]) == one["Labels"][VOLUME_LABEL]
+        }
+        running: list[Any] = client.containers() if ids else []
+        used = {
+            mount.get("Name")
+            for one in running
+            if (one["Labels"] or {}).get(NODE_LABEL) != node_id
+            for mount in one["Mounts"]
+        }
+        return frozenset(found for name, found in ids.items() if name not in used)
+
+    return await engine.ask("list its volumes", find)
 
 
 async def ended_with(engine: Engine, volume: Volume, node_id: str) -> list[str]:

@@ -185,6 +185,9 @@ class ProcessRuntime:
             self._health.pop(directory.path.name, None)
         task_files.forget_files(self._ephemeral(task_id))
 
+    async def volume_ids(self) -> frozenset[str]:
+        return await asyncio.to_thread(process_volumes.volume_ids, self._volumes)
+
     async def remove_volume(self, volume: Volume) -> None:
         for directory in list(task_directories(self._root)):
             if not process_volumes.uses(directory.task(), volume):

@@ -8,7 +8,7 @@ from pathlib import Path
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
 from swarmpy.runtime.task_files import KeptFile
-from swarmpy.runtime.volume_name import volume_name
+from swarmpy.runtime.volume_name import volume_id, volume_name
 from swarmpy.seams import Dependencies
 
 
@@ -23,6 +23,11 @@ def keep_volumes(task: Task, needs: Dependencies, root: Path) -> list[KeptFile]:
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
         kept.append(KeptFile(mount.target, path))
     return kept
+
+
+def volume_ids(root: Path) -> frozenset[str]:
+    """Return the ids of the pinned and slot volumes below `root`."""
+    return frozenset(volume_id(path.name) for path in root.glob("*.*") if path.is_dir())
 
 
 def uses(task: Task, volume: Volume) -> bool:

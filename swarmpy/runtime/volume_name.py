@@ -15,3 +15,9 @@ def volume_name(volume: Volume) -> str:
     if volume.spec.scope == VOLUME_SCOPE_NODE:
         return volume.spec.name
     return f"{volume.spec.name}.{volume.id}"
+
+
+def volume_id(name: str) -> str:
+    """Return the id in the name of a pinned or slot volume, or "" if the name has no such part."""
+    _, dot, suffix = name.rpartition(".")
+    return suffix if dot else ""

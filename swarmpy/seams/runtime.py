@@ -156,6 +156,14 @@ class Runtime(Protocol):
     async def remove(self, task_id: str) -> None:
         """Kill if needed and forget, with its anonymous and ephemeral volumes."""
 
+    async def volume_ids(self) -> frozenset[str]:
+        """Return the ids of the pinned and slot volumes whose data is here, whichever node created
+        them. A volume that a running container of another node uses is left out.
+
+        Raises:
+            EngineUnavailable: the engine does not answer.
+        """
+
     async def remove_volume(self, volume: Volume) -> None:
         """Remove a volume of this node and what is in it; containers that have ended and would
         keep it are removed with it. Nothing happens where there is none.

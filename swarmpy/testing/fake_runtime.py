@@ -189,6 +189,10 @@ class FakeRuntime:
             self.lose(task_id, one.name)
         self.prepared.pop(task_id, None)
 
+    async def volume_ids(self) -> frozenset[str]:
+        self._check()
+        return frozenset(self.volumes)
+
     async def remove_volume(self, volume: Volume) -> None:
         self._check()
         for task_id, needs in list(self.prepared.items()):

@@ -24,8 +24,10 @@ async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> N
     await bench.runtime.remove(tasks[0].id)
     await refuses(WrongState, bench.runtime.remove_volume(volume))
     await bench.runtime.stop(tasks[1].id, GRACE_S)
+    assert volume.id in await bench.runtime.volume_ids()
     for _ in range(2):
         await bench.runtime.remove_volume(volume)
+    assert volume.id not in await bench.runtime.volume_ids()
     assert await bench.runtime.inspect(tasks[1].id) is None, "it kept the volume"
 
 
