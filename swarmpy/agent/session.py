@@ -78,6 +78,7 @@ class Session:
     def __init__(self, stub: DispatcherAsyncStub, parts: Parts) -> None:
         self.was_welcome = False
         self._node_id = ""
+        self._sends_inventory = False
         self._stub = stub
         self._parts = parts
         self._call: Stream[AgentMessage, ManagerMessage] = Stream(
@@ -105,6 +106,8 @@ class Session:
                 group.create_task(self._tell("volumes_removed", self._parts.volumes.removed))
                 group.create_task(self._tell("disk", self._parts.disk.report))
                 group.create_task(self._tell("engine", self._parts.engine.report))
+                if self._sends_inventory:
+                    group.create_task(self._tell("volume_inventory", self._parts.volumes.inventory))
         except* SwarmPyError as group_of_errors:
             failures = _leaves(group_of_errors)
         finally:
@@ -122,6 +125,7 @@ class Session:
         self._parts.time.heard(welcome.now_ms)
         self.was_welcome = True
         self._node_id = welcome.node_id
+        self._sends_inventory = welcome.accepts_volume_inventory
         log.info("session_opened", node=welcome.node_id)
         return welcome.heartbeat_s
 

@@ -1,4 +1,4 @@
-"""Removes the volumes that managers want removed, however long that takes, and tells of each."""
+"""Reports which volumes this node holds, and removes those that the managers want removed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import structlog
 
 from swarmpy.agent.dependencies import HeldDependencies
 from swarmpy.errors import SwarmPyError
-from swarmpy.pb.dispatcher_pb2 import VolumesRemoved
+from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.seams import Clock, Runtime
 
@@ -20,10 +20,12 @@ RETRY_S = 2.0
 Longer lets data lie about that nobody wants; shorter asks the engine while a task takes its time
 to stop.
 """
+INVENTORY_S = 10.0
+"""Interval between listings of the volumes; a new session lists them at once."""
 
 
 class Volumes:
-    """What of this node's volumes is to go."""
+    """The volumes of this node."""
 
     def __init__(self, needs: HeldDependencies, runtime: Runtime, clock: Clock) -> None:
         self._needs = needs
@@ -54,6 +56,18 @@ class Volumes:
         async with self._progress:
             await self._progress.wait_for(lambda: self._in_words() not in (None, told))
         return self._in_words() or VolumesRemoved()
+
+    async def inventory(self, sent: VolumeInventory | None) -> VolumeInventory:
+        """Return the volumes whose data this node holds, once they differ from `sent`."""
+        while True:
+            try:
+                held = VolumeInventory(volume_ids=sorted(await self._runtime.volume_ids()))
+            except (SwarmPyError, OSError) as error:
+                log.info("volumes_not_listed", error=str(error))
+            else:
+                if held != sent:
+                    return held
+            await self._clock.sleep(INVENTORY_S)
 
     def _in_words(self) -> VolumesRemoved | None:
         ids = sorted(one.id for one in self._leaving(gone=True))

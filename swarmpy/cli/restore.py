@@ -28,7 +28,8 @@ def restore(
 
     Its recovery key or passphrase is asked for. The managers of the time of the backup are
     forgotten and have to join anew; workers come back by themselves if they find this manager at
-    an address they know. End what is left of the old managers first.
+    an address they know. End what is left of the old managers first. Pinned and slot volumes are
+    reattached when the machines that hold them have joined.
     """
     from swarmpy.cli.started import become_node, start_node  # noqa: PLC0415  --help needs no engines
     from swarmpy.daemon.rescue import prepare_restored  # noqa: PLC0415

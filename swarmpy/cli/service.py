@@ -17,6 +17,7 @@ from swarmpy.cli.noun import noun
 from swarmpy.cli.options import InspectFlags, ListFlags, WaitFlags
 from swarmpy.cli.plain import plain
 from swarmpy.cli.ports import port_text
+from swarmpy.cli.resolve_image import digests_of
 from swarmpy.cli.rollouts import ServiceArgument
 from swarmpy.cli.rollouts import app as rollouts
 from swarmpy.cli.service_change import apply_change
@@ -24,6 +25,7 @@ from swarmpy.cli.service_flags import ServiceFlags, UpdateFlags
 from swarmpy.cli.service_spec import apply_flags
 from swarmpy.cli.task_table import show_tasks
 from swarmpy.cli.waiting import wait
+from swarmpy.core.image_pins import resolvable_images
 from swarmpy.core.mode import is_job
 from swarmpy.core.present_run import recorded
 from swarmpy.core.rollout.halt import why_halted
@@ -96,12 +98,24 @@ def update(
             if spec != found.spec:
                 raise typer.BadParameter("--rollback changes nothing else")
             updated = client.rollback(found.id)
-        elif spec == found.spec:
-            raise typer.BadParameter("nothing to change; --force replaces every task")
         else:
-            reason, version = flags.reason, found.version
-            updated = client.update_service(found.id, spec, version=version, reason=reason)
+            updated = _update(client, found, spec, flags)
         _say_and_wait(client, updated, flags)
+
+
+def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: UpdateFlags) -> Service:
+    """Update a service to `spec`, with the digest that the tag of --image has now."""
+    images = [image for image in resolvable_images(spec) if image == flags.image]
+    resolved = client.resolve_images(images, service=found.id)
+    if spec == found.spec and not resolved.digests and not resolved.errors:
+        raise typer.BadParameter("nothing to change; --force replaces every task")
+    return client.update_service(
+        found.id,
+        spec,
+        version=found.version,
+        reason=flags.reason,
+        image_digests=digests_of(resolved),
+    )
 
 
 def _say_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> None:

@@ -9,11 +9,11 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli import render, when
-from swarmpy.cli.choices import one_of
 from swarmpy.cli.fields import Columns
 from swarmpy.cli.flags import with_flags
 from swarmpy.cli.noun import noun
 from swarmpy.cli.options import ListFlags, WaitFlags
+from swarmpy.cli.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.service import show_services
 from swarmpy.cli.stack_arguments import (
     FilesOption,
@@ -37,10 +37,6 @@ app = noun("Stacks. STACK is a name.")
 app.registered_commands.extend(plans.registered_commands)
 
 
-RESOLVES = {"always": False, "changed": False, "never": True}
-"""Word -> whether tags stay as they are."""
-
-
 @dataclass(frozen=True, slots=True)
 class DeployFlags(WaitFlags):
     """How a manifest is deployed, if it is."""
@@ -50,12 +46,7 @@ class DeployFlags(WaitFlags):
         int, typer.Option(metavar="N", help="Refuse when the stack's index is no longer that.")
     ] = 0
     dry_run: Annotated[bool, typer.Option("--dry-run", help="As swarmpy stack plan.")] = False
-    resolve_image: Annotated[
-        str,
-        typer.Option(
-            metavar="always|changed|never", help="never: a tag means what it does at each start."
-        ),
-    ] = "always"
+    resolve_image: ResolveImageOption = "always"
     prune: Annotated[bool, typer.Option("--prune", hidden=True)] = False
     """Asked for by habit: what a manifest no longer names always goes."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
@@ -84,16 +75,17 @@ def deploy(
 ) -> None:
     """Make a stack what its manifest says, all at once, and wait until it runs."""
     if flags.dry_run:
-        plan(name, files, profiles)
+        plan(name, files, profiles, flags.resolve_image)
         return
     loaded = load(files, name, profiles)
-    if one_of(RESOLVES, flags.resolve_image, "--resolve-image"):
-        for service in loaded.spec.services:
-            service.no_resolve_image = True
+    apply_mode(loaded.spec, flags.resolve_image)
     if not flags.no_build:
         _build(loaded)
     with SyncClient.connect() as client:
-        answer = client.deploy(loaded.spec, reason=flags.reason, check_index=flags.check_index)
+        digests = stack_digests(client, loaded.spec, flags.resolve_image)
+        answer = client.deploy(
+            loaded.spec, reason=flags.reason, check_index=flags.check_index, image_digests=digests
+        )
         for change in answer.changes:
             render.say(f"{change.action:9} {change.kind} {change.name}")
         wait(client, answer, flags)

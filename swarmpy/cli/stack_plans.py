@@ -17,6 +17,8 @@ from swarmpy.cli import render, when
 from swarmpy.cli.fields import Columns
 from swarmpy.cli.flags import with_flags
 from swarmpy.cli.options import ListFlags, WaitFlags
+from swarmpy.cli.plain import word
+from swarmpy.cli.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.shown_changes import show_changes
 from swarmpy.cli.stack_arguments import (
     FilesOption,
@@ -29,8 +31,8 @@ from swarmpy.cli.stack_arguments import (
 from swarmpy.cli.waiting import wait
 from swarmpy.errors import NotFound, SwarmPyError
 from swarmpy.manifest.export.stack import written_stack
-from swarmpy.pb.control_pb2 import TaskForecast
-from swarmpy.pb.objects_pb2 import StackRevision
+from swarmpy.pb.control_pb2 import DeployStackResponse, TaskForecast
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 
 app = typer.Typer()
@@ -42,7 +44,10 @@ CHANGES = 2
 
 @app.command("plan")
 def plan(
-    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
 ) -> None:
     """Say what a deployment would change, which tasks it would replace, and where they would run.
 
@@ -51,7 +56,7 @@ def plan(
     with _errors_are_1():
         loaded = load(files, name, profiles)
         with SyncClient.connect() as client:
-            answer = client.plan_stack(loaded.spec)
+            answer = _plan(client, loaded.spec, resolve_image)
     differs = show_changes(answer.changes)
     for one in answer.forecasts:
         render.say(f"tasks of {one.service}: {_in_words(one)}")
@@ -63,7 +68,10 @@ def plan(
 
 @app.command("diff")
 def diff(
-    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
 ) -> None:
     """Say how a stack differs from a manifest; without -c, from what it was last deployed as.
 
@@ -71,10 +79,15 @@ def diff(
     """
     with _errors_are_1(), SyncClient.connect() as client:
         if files or not name:
-            answer = client.plan_stack(load(files, name, profiles).spec)
+            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
         else:
             answer = client.return_stack(name, _last(client, name).number, dry_run=True)
     _end(differs=show_changes(answer.changes))
+
+
+def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
+    apply_mode(spec, resolve_image)
+    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
 
 
 _COLUMNS: Columns[StackRevision] = {
@@ -82,13 +95,15 @@ _COLUMNS: Columns[StackRevision] = {
     "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
     "REASON": lambda row: row.reason,
     "AGE": lambda row: when.age(row.created_at_ms),
+    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
+    "MESSAGE": lambda row: row.outcome_message,
 }
 
 
 @app.command("history")
 @with_flags
 def history(stack: StackArgument, flags: ListFlags) -> None:
-    """List what a stack was deployed as; the last is what it was deployed as last."""
+    """List a stack's revisions and their outcomes, the oldest first."""
     with SyncClient.connect() as client:
         revisions = client.stack_revisions(stack)
     render.listing(revisions, _COLUMNS, lambda row: str(row.number), flags)
@@ -137,7 +152,7 @@ def _print(spec: StackSpec) -> None:
 def rollback(
     stack: StackArgument,
     to: Annotated[
-        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the one before.")
+        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the last good one.")
     ] = 0,
     reason: ReasonOption = "",
     *,
@@ -145,21 +160,32 @@ def rollback(
 ) -> None:
     """Deploy a stack as it once was, configs and secrets included, and wait until it runs."""
     with SyncClient.connect() as client:
-        number = to or _last(client, stack, back=1).number
+        number = to or _last_good(client, stack)
         answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
+        render.say(f"rolling back {stack} to revision {number}")
         show_changes(answer.changes)
         wait(client, answer, flags)
 
 
-def _last(client: SyncClient, stack: str, back: int = 0) -> StackRevision:
-    """Return what a stack was deployed as last, or so many deployments before."""
+def _last_good(client: SyncClient, stack: str) -> int:
+    target = client.last_good_revision(stack)
+    if target.outcome == REVISION_OUTCOME_UNKNOWN:
+        render.warn(
+            f"revision {target.number} was deployed by an older version of swarmpy, which did not "
+            "record whether it succeeded"
+        )
+    return target.number
+
+
+def _last(client: SyncClient, stack: str) -> StackRevision:
+    """Return what a stack was deployed as last."""
     revisions = client.stack_revisions(stack)
-    if len(revisions) <= back:
+    if not revisions:
         raise NotFound(
-            f"stack {stack!r} was deployed {len(revisions)} times that are remembered",
+            f"stack {stack!r} has no revisions",
             remedy="deploy a manifest: swarmpy stack deploy -c FILE",
         )
-    return revisions[-1 - back]
+    return revisions[-1]
 
 
 @contextmanager

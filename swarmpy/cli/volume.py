@@ -46,7 +46,12 @@ class _Row:
     @property
     def nodes(self) -> str:
         ids = self.summary.volume.node_ids
-        return ", ".join(self.hostnames.get(node_id, node_id) for node_id in ids)
+        return ", ".join(self.hostnames.get(node_id, f"{node_id} (removed)") for node_id in ids)
+
+    @property
+    def candidates(self) -> str:
+        ids = self.summary.volume.candidate_node_ids
+        return ", ".join(f"{self.hostnames[one]} ({one})" for one in ids if one in self.hostnames)
 
     @property
     def used_by(self) -> str:
@@ -61,6 +66,7 @@ _COLUMNS: Columns[_Row] = {
     "SCOPE": lambda row: word(VolumeScope.DESCRIPTOR, row.summary.volume.spec.scope),
     "DRIVER": lambda row: row.summary.volume.spec.driver or "local",
     "NODE": lambda row: row.nodes,
+    "ALSO ON": lambda row: row.candidates,
     "USED BY": lambda row: row.used_by,
     "AGE": lambda row: when.age(row.summary.volume.created_at_ms),
 }
@@ -135,6 +141,19 @@ def inspect(volume: Annotated[str, typer.Argument(metavar="VOLUME")], flags: Ins
     """Print one volume, whole."""
     with SyncClient.connect() as client:
         render.inspect(client.volume(volume), flags.output)
+
+
+@app.command("reattach")
+def reattach(
+    volume: Annotated[str, typer.Argument(metavar="VOLUME")],
+    node: Annotated[str, typer.Argument(metavar="NODE")],
+) -> None:
+    """Bind a pinned or slot volume to another node that holds its data.
+
+    swarmpy volume ls lists these nodes under ALSO ON. No data is copied or removed.
+    """
+    with SyncClient.connect() as client:
+        render.say(client.reattach_volume(volume, node).spec.name)
 
 
 @app.command("rm")

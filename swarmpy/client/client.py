@@ -15,6 +15,7 @@ from swarmpy.client.connection import Connection
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.dialing import dial_local
+from swarmpy.client.images import ImageCalls
 from swarmpy.client.load_balancers import LoadBalancerCalls
 from swarmpy.client.nodes import NodeCalls
 from swarmpy.client.objects import ObjectCalls
@@ -43,6 +44,7 @@ class Client(
     VolumeCalls,
     ObjectCalls,
     WaitCalls,
+    ImageCalls,
 ):
     """One swarm, from anywhere. Every error is a class of swarmpy/errors.py.
 

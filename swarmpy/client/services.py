@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from swarmpy.client.calls import Calls
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
@@ -41,18 +43,27 @@ class ServiceCalls(Calls):
         return await self._connection.read(lambda c: c.GetService, GetServiceRequest(service=ref))
 
     async def update_service(
-        self, ref: str, spec: ServiceSpec, *, version: int = 0, reason: str = ""
+        self,
+        ref: str,
+        spec: ServiceSpec,
+        *,
+        version: int = 0,
+        reason: str = "",
+        image_digests: Mapping[str, str] | None = None,
     ) -> Service:
         """Make `spec` the service's spec; tasks are replaced as it says.
 
         `version` is that of the service the spec was made from: then nobody else's change is
         overwritten. Without it whatever is there is overwritten. `reason` is remembered with the
-        revision that this makes.
+        revision that this makes. `image_digests` come from `resolve_images`; a changed digest
+        replaces the tasks even if the spec is the same.
 
         Raises:
             Conflict: the service has changed since `version`.
         """
-        request = UpdateServiceRequest(service=ref, version=version, spec=spec, reason=reason)
+        request = UpdateServiceRequest(
+            service=ref, version=version, spec=spec, reason=reason, image_digests=image_digests
+        )
         return await self._connection.write(lambda c: c.UpdateService, request)
 
     async def scale(self, ref: str, replicas: int) -> Service:

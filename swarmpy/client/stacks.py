@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from swarmpy.client.calls import Calls
+from swarmpy.core.stack_history import rollback_target
+from swarmpy.errors import NotFound
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -21,21 +25,31 @@ class StackCalls(Calls):
     """A stack is named by its name."""
 
     async def deploy(
-        self, spec: StackSpec, *, reason: str = "", check_index: int = 0
+        self,
+        spec: StackSpec,
+        *,
+        reason: str = "",
+        check_index: int = 0,
+        image_digests: Mapping[str, str] | None = None,
     ) -> DeployStackResponse:
         """Make the stack what `spec` says, in one step: all of it or nothing.
 
         `reason` is remembered with the revision of each service that changes. With the index of
-        a plan, the stack must still be what it was then.
+        a plan, the stack must still be what it was then. `image_digests` come from
+        `resolve_stack_images`; a service whose digest has changed is updated.
 
         Returns: what was created, updated, removed or left alone. Raises InvalidInput, Clash.
         """
-        request = DeployStackRequest(spec=spec, reason=reason, check_index=check_index)
+        request = DeployStackRequest(
+            spec=spec, reason=reason, check_index=check_index, image_digests=image_digests
+        )
         return await self._connection.write(lambda c: c.DeployStack, request)
 
-    async def plan_stack(self, spec: StackSpec) -> DeployStackResponse:
+    async def plan_stack(
+        self, spec: StackSpec, *, image_digests: Mapping[str, str] | None = None
+    ) -> DeployStackResponse:
         """Return what `deploy` would do, and where new tasks would run; change nothing."""
-        request = DeployStackRequest(spec=spec, dry_run=True)
+        request = DeployStackRequest(spec=spec, dry_run=True, image_digests=image_digests)
         return await self._connection.read(lambda c: c.DeployStack, request)
 
     async def stack_revisions(self, name: str) -> list[StackRevision]:
@@ -44,13 +58,30 @@ class StackCalls(Calls):
         answer = await self._connection.read(lambda c: c.ListStackRevisions, request)
         return list(answer.revisions)
 
+    async def last_good_revision(self, name: str) -> StackRevision:
+        """Return the newest earlier revision that succeeded, or whose outcome was not recorded.
+
+        Raises NotFound: there is none that differs from the current revision.
+        """
+        target = rollback_target(await self.stack_revisions(name))
+        if target is None:
+            raise NotFound(
+                f"stack {name!r} has no earlier revision that succeeded",
+                remedy=f"choose one from swarmpy stack history {name} with --to REVISION, or "
+                "deploy a corrected manifest",
+            )
+        return target
+
     async def return_stack(
-        self, name: str, revision: int, *, reason: str = "", dry_run: bool = False
+        self, name: str, revision: int = 0, *, reason: str = "", dry_run: bool = False
     ) -> DeployStackResponse:
-        """Deploy a stack as it once was, with what its configs and secrets held then.
+        """Deploy a stack as it once was, with the configs, secrets and image digests of then.
+
+        Without `revision` it returns to `last_good_revision`.
 
         Raises NotFound: that is not remembered.
         """
+        revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
             spec=StackSpec(name=name), revision=revision, reason=reason, dry_run=dry_run
         )

@@ -7,6 +7,7 @@ from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
     ListVolumesRequest,
+    ReattachVolumeRequest,
     RemoveVolumeRequest,
     VolumeSummary,
 )
@@ -30,6 +31,16 @@ class VolumeCalls(Calls):
     async def volume(self, ref: str) -> VolumeSummary:
         """Return one volume, with who uses it. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetVolume, GetVolumeRequest(volume=ref))
+
+    async def reattach_volume(self, ref: str, node: str) -> Volume:
+        """Bind a pinned or slot volume to one of its `candidate_node_ids`; its tasks follow.
+
+        Raises:
+            WrongState: the node does not report holding the volume's data.
+            InUse: a task may still write the volume on its current node.
+        """
+        request = ReattachVolumeRequest(volume=ref, node=node)
+        return await self._connection.write(lambda c: c.ReattachVolume, request)
 
     async def remove_volume(self, ref: str, *, force: bool = False) -> None:
         """Remove a volume and the data in it; a node that is down does so when it is back.

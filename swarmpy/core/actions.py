@@ -11,6 +11,7 @@ from swarmpy.core.volumes import ANYWHERE, Home
 from swarmpy.pb.objects_pb2 import (
     JobStatus,
     NetworkAddress,
+    RevisionOutcome,
     RolloutStatus,
     Service,
     Task,
@@ -220,6 +221,25 @@ class RemoveVolume:
 
 
 @dataclass(frozen=True, slots=True)
+class SetVolumeNodes:
+    """Set the node of a pinned or slot volume, and the other nodes that hold its data."""
+
+    volume_id: str
+    node_id: str
+    candidate_node_ids: tuple[str, ...]
+    confirmed_at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class SetRevisionOutcome:
+    """Record how the rollout of a stack revision stands."""
+
+    revision_id: str
+    outcome: RevisionOutcome.ValueType
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class DeleteRow:
     """Remove a row of another table than tasks, e.g. a removed service without tasks."""
 
@@ -252,6 +272,8 @@ Action: TypeAlias = (
     | CreateRun
     | NoteSchedule
     | RemoveVolume
+    | SetVolumeNodes
+    | SetRevisionOutcome
     | DeleteRow
     | Tell
 )

@@ -5,6 +5,7 @@ Source: https://pkg.go.dev/github.com/distribution/reference
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.pod import all_containers
@@ -12,6 +13,18 @@ from swarmpy.pb.specs_pb2 import TaskSpec
 
 DOCKER_HUB = "docker.io"
 _HUB_NAMES = frozenset({"index.docker.io", "registry-1.docker.io", DOCKER_HUB})
+_DIGEST = re.compile(r"sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}")
+_TAGGED = re.compile(r"[\w\[][\w.:\[\]-]*(/\w[\w.-]*)*(:\w[\w.-]*)?", re.ASCII)
+
+
+def is_digest(text: str) -> bool:
+    """Return whether `text` is a content digest such as "sha256:..."."""
+    return _DIGEST.fullmatch(text) is not None
+
+
+def is_tagged_name(image: str) -> bool:
+    """Return whether `image` has the form [REGISTRY/]REPOSITORY[:TAG]."""
+    return _TAGGED.fullmatch(image) is not None
 
 
 def has_registry(image: str) -> bool:

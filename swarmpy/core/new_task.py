@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocate.ports import is_allocated
-from swarmpy.core.image_pins import digests_for
+from swarmpy.core.image_pins import digests_for, runs_pinned_digests
 from swarmpy.core.mode import REPLICATED_JOB, is_bare, is_stateful, mode_of
 from swarmpy.core.ordinals import give_name
 from swarmpy.core.volumes import mounted
@@ -120,7 +120,9 @@ def is_current(service: Service, task: Task) -> bool:
     What counts is what it runs, not when it was made: after a rollback the tasks that were
     never updated are right as they are.
     """
-    if task.spec_version != service.spec_version and task.spec != service.spec.task:
+    if task.spec_version != service.spec_version and not (
+        task.spec == service.spec.task and runs_pinned_digests(service, task)
+    ):
         return False
     return _bound(task.ports) == _bound(service.ports)
 

@@ -6,10 +6,18 @@ The contents stay where they are, in versions of configs and secrets, which a re
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from swarmpy.errors import NotFound
-from swarmpy.pb.objects_pb2 import Config, CronJob, Secret, Service, StackRevision
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_UNKNOWN,
+    Config,
+    CronJob,
+    Secret,
+    Service,
+    StackRevision,
+)
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec, StackSpec
 
 REVISIONS_KEPT = 10
@@ -64,6 +72,38 @@ def _fill(
             )
         one.data = row.spec.data
         one.entries.update(row.spec.entries)
+
+
+def has_same_manifest(a: StackRevision, b: StackRevision) -> bool:
+    """Return whether two revisions have the same spec, configs and secrets."""
+    return (a.spec, a.config_ids, a.secret_ids) == (b.spec, b.config_ids, b.secret_ids)
+
+
+def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the newest good revision that differs from the current one. `revisions` are a
+    stack's, the oldest first.
+    """
+    for row in reversed(revisions[:-1]):
+        current = revisions[-1]
+        is_same = has_same_manifest(row, current) and row.image_digests == current.image_digests
+        if _is_good(row) and not is_same:
+            return row
+    return None
+
+
+def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
+    """Return the revisions to delete: the old ones, except those that a rollback may need."""
+    needed = [rollback_target(revisions), next(filter(_is_good, reversed(revisions)), None)]
+    kept = {row.number for row in needed if row is not None}
+    newest = revisions[-1].number
+    return [
+        row for row in revisions if row.number <= newest - REVISIONS_KEPT and row.number not in kept
+    ]
+
+
+def _is_good(revision: StackRevision) -> bool:
+    """Older releases recorded no outcome; their revisions count unless known to have failed."""
+    return revision.outcome in {REVISION_OUTCOME_SUCCEEDED, REVISION_OUTCOME_UNKNOWN}
 
 
 def index_of(services: Iterable[Service], cron_jobs: Iterable[CronJob], revision: int) -> int:

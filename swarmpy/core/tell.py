@@ -18,6 +18,7 @@ from swarmpy.pb.objects_pb2 import (
     Route,
     Service,
     Task,
+    Volume,
 )
 
 
@@ -58,6 +59,11 @@ def of_cron_job(cron_job: CronJob, reason: str, message: str, *, warning: bool =
 def of_route(route: Route, reason: str, message: str, *, warning: bool = False) -> Tell:
     """Tell something about a route. `reason` is one CamelCase word."""
     return _tell("route", route.id, route.spec.name, reason, message, warning=warning)
+
+
+def of_volume(volume: Volume, reason: str, message: str, *, warning: bool = False) -> Tell:
+    """Return an event about a volume. `reason` is one CamelCase word."""
+    return _tell("volume", volume.id, volume.spec.name, reason, message, warning=warning)
 
 
 def concerns(event: Event, reference: str) -> bool:

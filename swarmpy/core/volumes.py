@@ -143,6 +143,11 @@ def home_of(task: Task, used: list[Use]) -> Home:
                 conflict=f"volume {use.name} was made for another service; give volume "
                 f"{use.source} or this service another name"
             )
+        if use.made is not None and use.made.candidate_node_ids and not use.made.node_ids:
+            return Home(
+                conflict=f"volume {use.name} has no node, but its data exists (swarmpy volume ls): "
+                f"swarmpy volume reattach {use.name} NODE"
+            )
     bound = [use for use in used if use.node_id]
     if not bound:
         return Home(drivers=drivers)
@@ -151,7 +156,8 @@ def home_of(task: Task, used: list[Use]) -> Home:
         if use.node_id != first.node_id:
             return Home(
                 conflict=f"volume {first.name} is on node {first.node_id}, and volume {use.name} "
-                f"on node {use.node_id}; remove one of them: swarmpy volume rm {use.name}"
+                f"on node {use.node_id}; if one node holds the data of both (swarmpy volume ls): "
+                "swarmpy volume reattach VOLUME NODE; otherwise mount only one of them"
             )
     if task.node_id not in {"", first.node_id}:
         return Home(

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from swarmpy.core.image_pins import digests_for, pins_after
 from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.editor import Editor
+from swarmpy.store.view import View
 
 
 def pin(tx: Editor, task: Task) -> None:
@@ -27,14 +29,16 @@ def pin(tx: Editor, task: Task) -> None:
         task.image_digests.update(digests_for(service))
 
 
-def repin(tx: Editor, service: Service) -> None:
-    """Give a service, a row that this transaction writes and that returned to an earlier spec, the
-    images that it had then, whatever their tags mean by now.
+def digests_of_revision(
+    view: View, service: Service, spec: ServiceSpec, number: int
+) -> dict[str, str]:
+    """Return the digests that `spec` ran in revision `number` of a service, or last before it.
+
+    Older releases recorded digests only in the revision that started the tasks.
     """
-    rows = [row for row in tx.view.revisions.by("service_id", service.id) if row.image_digests]
-    same = [row for row in rows if row.spec.task == service.spec.task]
-    newest = max(same, key=lambda row: row.number, default=None)
-    if newest is not None and not service.spec.no_resolve_image:
-        service.image_pins.spec_version = service.spec_version
-        service.image_pins.ClearField("digests")
-        service.image_pins.digests.update(newest.image_digests)
+    rows = [
+        row
+        for row in view.revisions.by("service_id", service.id)
+        if row.number <= number and row.image_digests and row.spec.task == spec.task
+    ]
+    return dict(max(rows, key=lambda row: row.number).image_digests) if rows else {}

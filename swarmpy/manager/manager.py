@@ -38,7 +38,7 @@ from swarmpy.manager.serving import (
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb import control_pb2, dispatcher_pb2
 from swarmpy.rpc.peer import Peer, peer_of
-from swarmpy.seams import Clock, Consensus, Neighbours, Transport
+from swarmpy.seams import Clock, Consensus, ImageResolver, Neighbours, Transport
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 
@@ -65,12 +65,13 @@ class Manager:
         loops: tuple[type[ControlLoop], ...] = LOOPS,
         who_calls: Callable[[Context], Peer] = peer_of,
         at_home: AtHome = here,
+        images: ImageResolver | None = None,
     ) -> None:
         """`rng` makes the secrets of join tokens: in production a `random.SystemRandom`.
         `at_home` is for a cluster port that another loop serves.
         """
         settings = settings or ManagerSettings()
-        self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings)
+        self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings, images)
         self._loops = loops
         self._who_calls = who_calls
         self._held: Lead | None = None

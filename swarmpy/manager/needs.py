@@ -15,7 +15,7 @@ from swarmpy.core.resources import resource_of
 from swarmpy.manager.api.find import find_target, find_task
 from swarmpy.manager.api.removals import TABLES, find_named
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import ApplyObjectsRequest, DeleteObjectsRequest
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest, DeleteObjectsRequest, ResolveImagesRequest
 from swarmpy.pb.objects_pb2 import (
     Config,
     Event,
@@ -198,6 +198,11 @@ def _deleted(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuesti
             yield about(view, "delete", resource, row) if resource else EVERYTHING
 
 
+def _resolved(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuestion]:
+    """A lookup uses the swarm's registry credentials, as updating a service's image does."""
+    return _to_service("patch")(view, request) if request.service else (EVERYTHING,)
+
+
 NEEDS: Mapping[str, Need] = {
     "CheckAccess": lambda _view, _request: (),
     "Watch": lambda _view, request: request.reads,
@@ -215,6 +220,8 @@ NEEDS: Mapping[str, Need] = {
     "RemoveConfig": _to_row("delete", "configs", "config"),
     "RemoveSecret": _to_row("delete", "secrets", "secret"),
     "RemoveLoadBalancer": _to_row("delete", "load_balancers", "load_balancer"),
+    "ReattachVolume": _to_row("patch", "volumes", "volume"),
+    "ResolveImages": _resolved,
     "GetTask": _to_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _to_pod("delete", lambda view, request: find_task(view, request.task)),
     "Logs": _to_pod("get", lambda view, request: find_target(view, request.target), "/log"),

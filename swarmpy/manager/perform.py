@@ -30,14 +30,16 @@ from swarmpy.core.actions import (
     SetMaintenance,
     SetPendingReason,
     SetReplicas,
+    SetRevisionOutcome,
     SetRollout,
+    SetVolumeNodes,
     StartAt,
 )
+from swarmpy.core.image_pins import digests_for
 from swarmpy.core.mode import resize
 from swarmpy.core.task_life import may_become
 from swarmpy.core.tell import Tell
 from swarmpy.ids import IdSource
-from swarmpy.manager.image_pins import repin
 from swarmpy.manager.revisions import turn_back
 from swarmpy.manager.volume_claims import claim
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task
@@ -71,6 +73,8 @@ def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -
                 | AllocateSubnet()
                 | AllocateVxlanId()
                 | RemoveVolume()
+                | SetVolumeNodes()
+                | SetRevisionOutcome()
                 | SetMaintenance()
             ):
                 _edit_belonging(tx, action)
@@ -125,7 +129,15 @@ def _note_schedule(tx: Editor, action: NoteSchedule) -> None:
 
 def _edit_belonging(
     tx: Editor,
-    action: AllocateBalancer | AllocateSubnet | AllocateVxlanId | RemoveVolume | SetMaintenance,
+    action: (
+        AllocateBalancer
+        | AllocateSubnet
+        | AllocateVxlanId
+        | RemoveVolume
+        | SetVolumeNodes
+        | SetRevisionOutcome
+        | SetMaintenance
+    ),
 ) -> None:
     match action:
         case AllocateBalancer(balancer_id, addresses, ports, error):
@@ -146,6 +158,15 @@ def _edit_belonging(
         case RemoveVolume(volume_id):
             with tx.volumes.edit(volume_id) as volume:
                 volume.removing = True
+        case SetVolumeNodes(volume_id, node_id, candidate_node_ids, confirmed_at_ms):
+            tx.nodes.check(node_id)
+            with tx.volumes.edit(volume_id) as volume:
+                volume.node_ids[:] = [node_id]
+                volume.candidate_node_ids[:] = candidate_node_ids
+                volume.confirmed_at_ms = confirmed_at_ms
+        case SetRevisionOutcome(revision_id, outcome, message):
+            with tx.stack_revisions.edit(revision_id) as revision:
+                revision.outcome, revision.outcome_message = outcome, message
         case SetMaintenance(node_id, is_open):
             with tx.nodes.edit(node_id) as node:
                 node.in_maintenance = is_open
@@ -173,7 +194,6 @@ def _edit_service(
                 service.rollout.CopyFrom(status)
                 if revision:
                     turn_back(tx, service, revision, f"rolled back: {status.message}", ids)
-                    repin(tx, service)
             case SetReplicas(_, replicas):
                 resize(service.spec, replicas)
             case SetJob(_, job):
@@ -206,6 +226,7 @@ def _edit_task(
             case AdoptTask(_, spec_version):
                 assert task.spec_version <= spec_version, "versions only grow"
                 task.spec_version = spec_version
+                task.image_digests.update(digests_for(tx.view.services.get(task.service_id)))
             case AllocateTask(_, addresses, home):
                 del task.addresses[:]
                 task.addresses.extend(addresses)

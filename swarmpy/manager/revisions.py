@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from swarmpy.core.image_pins import digests_for, restored_pins, set_pins
 from swarmpy.core.mode import in_present_size
 from swarmpy.ids import IdSource
+from swarmpy.manager.image_pins import digests_of_revision
 from swarmpy.pb.objects_pb2 import Revision, Service
 from swarmpy.store.editor import Editor
 
@@ -20,9 +22,12 @@ def turn_back(tx: Editor, service: Service, number: int, reason: str, ids: IdSou
     """
     rows = tx.view.revisions.by("service_id", service.id)
     spec = next(row.spec for row in rows if row.number == number)
+    pins = restored_pins(service, spec, digests_of_revision(tx.view, service, spec, number))
     service.spec.CopyFrom(in_present_size(service, spec))
     service.ClearField("previous_spec")
+    service.ClearField("previous_image_digests")
     service.spec_version += 1
+    set_pins(service, pins)
     service.ports_allocated = False
     record(tx, service, reason, ids)
     service.proven_revision = service.revision
@@ -38,6 +43,7 @@ def record(tx: Editor, service: Service, reason: str, ids: IdSource) -> None:
             number=service.revision,
             spec=service.spec,
             reason=reason,
+            image_digests=digests_for(service),
         )
     )
     has_own = service.spec.HasField("revisions_kept")

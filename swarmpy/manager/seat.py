@@ -13,7 +13,7 @@ from swarmpy.ids import IdSource
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.writes import Writes
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.seams import Clock, Consensus, Neighbours
+from swarmpy.seams import Clock, Consensus, ImageResolver, Neighbours
 from swarmpy.security.certificates import Authority
 from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
@@ -39,6 +39,8 @@ class Seat:
     neighbours: Neighbours
     """What this node's gossip says; a hint, never the truth."""
     settings: ManagerSettings = field(default_factory=ManagerSettings)
+    images: ImageResolver | None = None
+    """None on a node without a container engine."""
     _writes: Writes = field(default_factory=Writes)
 
     @property

@@ -50,7 +50,7 @@ class Method:
     @property
     def only_reads(self) -> bool:
         """Calling it twice does no more than calling it once."""
-        return self.name.startswith(("Get", "List", "Explain", "Watch", "Logs", "Check"))
+        return self.name.startswith(("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve"))
 
 
 Behaviour: TypeAlias = Callable[..., Awaitable[Any]]

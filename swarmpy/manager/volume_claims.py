@@ -41,7 +41,9 @@ def claim(tx: Editor, task: Task, node_id: str, ids: IdSource) -> bool:
             continue
         row = tx.volumes.find(use.made.id)
         assert row is not None, "it is in the view"
-        if row.spec.scope != VOLUME_SCOPE_NODE and row.node_ids and node_id not in row.node_ids:
+        tx.volumes.check(row.id)  # it may be reattached before this transaction is applied
+        holders = row.node_ids or row.candidate_node_ids
+        if row.spec.scope != VOLUME_SCOPE_NODE and holders and node_id not in holders:
             return False
         _take(tx, row, use.declared.id, task, node_id)
         claimed[use.source] = row.id
@@ -57,5 +59,7 @@ def _take(tx: Editor, row: Volume, declared_id: str, task: Task, node_id: str) -
     with tx.volumes.edit(row.id) as volume:
         if node_id not in volume.node_ids:
             volume.node_ids.append(node_id)
+        if node_id in volume.candidate_node_ids:
+            volume.candidate_node_ids.remove(node_id)
         if is_own:
             volume.service_id, volume.slot = task.service_id, task.slot

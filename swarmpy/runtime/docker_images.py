@@ -1,6 +1,6 @@
 """Brings images to the engine, and says which digest a tag meant there.
 
-A present image is not asked for at any registry, unless its container says so.
+A task does not contact a registry for an image that is present, unless its pull policy says so.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import structlog
 from docker import APIClient
 from docker.errors import APIError, ImageNotFound
 from docker.utils import parse_repository_tag
+from requests.exceptions import Timeout
 
 from swarmpy.core.image_name import DOCKER_HUB, pinned, registry_of, repository_of
 from swarmpy.core.pod import PAUSE_IMAGE
@@ -31,6 +32,8 @@ log = structlog.get_logger()
 
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 HUB_ADDRESS = "https://index.docker.io/v1/"
+LOOKUP_TIMEOUT_S = 5
+"""Limit for one registry lookup; an engine waits much longer for a registry that is silent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,44 @@ class Images:
             self._waiting.pop(task_id, None)
             if pull.done.done() and self._pulls.get(reference) is pull:
                 del self._pulls[reference]
+
+
+class DockerImageResolver:
+    """Implements `seams.ImageResolver` with the engine's distribution endpoint, so that the
+    engine's proxy, certificate and insecure-registry settings apply.
+
+    It has its own connection and threads: a slow registry does not delay container operations.
+    """
+
+    def __init__(self, docker_host: str | None) -> None:
+        self._engine = Engine(docker_host)
+
+    async def is_local_only(self, image: str) -> bool:
+        # Not in the pool of the lookups, which a silent registry can fill.
+        inspected = self._engine.submit(
+            self._engine.pulls, "inspect an image", lambda client: _inspect(client, image)
+        )
+        found = await asyncio.wrap_future(inspected)
+        return found is not None and not _digest(image, found.get("RepoDigests") or ())
+
+    async def digest(self, image: str, credential: RegistryCredential | None) -> str:
+        def look_up(client: APIClient) -> str:
+            client.timeout = LOOKUP_TIMEOUT_S
+            login = None if credential is None else _login(credential)
+            try:
+                found = client.inspect_distribution(image, auth_config=login)  # type: ignore[no-untyped-call]
+            except Timeout:
+                raise ImageMissing(
+                    f"{registry_of(image)} did not answer within {LOOKUP_TIMEOUT_S} s"
+                ) from None
+            except APIError as error:
+                raise ImageMissing(" ".join(str(error.explanation or error).split())) from error
+            return str(found["Descriptor"]["digest"])
+
+        return await self._engine.ask(f"look up {image}", look_up)
+
+    def close(self) -> None:
+        self._engine.close()
 
 
 def make_pause_image(client: APIClient) -> None:

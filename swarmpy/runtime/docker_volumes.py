@@ -41,7 +41,7 @@ def _led(mount: Json, volume: Volume, node_id: str) -> Json:
 
 
 async def volume_ids(engine: Engine, node_id: str) -> frozenset[str]:
-    """Return the ids of the engine's pinned and slot volumes that nobody but this node uses.
+    """Return the ids of the engine's pinned and slot volumes that no other node uses.
 
     Another user is a node that shares the engine, or a container left over from a previous identity
     of this machine. Reattaching such a volume would give it two writers.

@@ -8,6 +8,7 @@ from swarmpy.seams.disk import AppendFile, Disk
 from swarmpy.seams.gossip import GossipPicture, Neighbour, Neighbours, ProbeResult
 from swarmpy.seams.ingress import Ingress
 from swarmpy.seams.overlay import Bridge, Overlay
+from swarmpy.seams.registry import ImageResolver
 from swarmpy.seams.runtime import Dependencies, DiskSpace, Runtime, Usage
 from swarmpy.seams.world import (
     Asking,
@@ -36,6 +37,7 @@ __all__ = [
     "Disk",
     "DiskSpace",
     "GossipPicture",
+    "ImageResolver",
     "Ingress",
     "Leadership",
     "NameServer",

@@ -163,6 +163,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "stack_id": _STACK,
             "service_id": lambda volume: (volume.service_id,),
             "node_id": lambda volume: tuple(volume.node_ids),
+            "candidate_node_id": lambda volume: tuple(volume.candidate_node_ids),
         },
     ),
     Schema(

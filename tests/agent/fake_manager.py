@@ -67,6 +67,8 @@ class FakeManager(DispatcherServicer):
         self.refusal: SwarmPyError | None = None
         """What every new session is answered with, if anything."""
         self.acknowledges = True
+        self.accepts_inventory = False
+        self.inventories: list[list[str]] = []
         self.skew_ms = 0
         self.hellos: list[Hello] = []
         self.heartbeats = 0
@@ -140,6 +142,7 @@ class FakeManager(DispatcherServicer):
         self.hellos.append((await anext(request_iterator)).hello)
         now_ms = int(self._clock.now() * 1000) + self.skew_ms
         welcome = Welcome(heartbeat_s=0.5, node_id="n1", now_ms=now_ms)
+        welcome.accepts_volume_inventory = self.accepts_inventory
         await context.write(ManagerMessage(welcome=welcome))
         whole = AssignmentSet(
             version=self._version, items=[assignment(item) for item in self._held.values()]
@@ -149,6 +152,8 @@ class FakeManager(DispatcherServicer):
             async with asyncio.TaskGroup() as group:
                 writing = group.create_task(self._write(self._outbox, context))
                 async for message in request_iterator:
+                    if message.HasField("volume_inventory"):
+                        self.inventories.append(list(message.volume_inventory.volume_ids))
                     self._hear(message)
                 writing.cancel()
         finally:

@@ -70,3 +70,21 @@ async def test_nothing_is_removed_that_managers_merely_do_not_name(bed: Bed) -> 
     bed.start_agent()
     await bed.clock.sleep(10)
     assert bed.runtime.volumes == {"v9": "data-of-somebody"}
+
+
+@on_one_machine
+async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts_it(
+    bed: Bed,
+) -> None:
+    bed.runtime.volumes["v0"] = "data"
+    await bed.start_manager()
+    bed.start_agent()
+    await bed.clock.sleep(30)
+    assert bed.manager.inventories == [], "an older leader would end the session"
+    await bed.stop_agent()
+    bed.manager.accepts_inventory = True
+    bed.start_agent()
+    await bed.clock.sleep(30)
+    bed.runtime.volumes.clear()
+    await bed.clock.sleep(30)
+    assert bed.manager.inventories == [["v0"], []]

@@ -304,6 +304,10 @@ class FakeControl(
         ]
         return api.DeployStackResponse(stack=stack, changes=changes, services=services)
 
+    async def ResolveImages(self, request: Any, context: Any) -> api.ResolveImagesResponse:
+        self.called("ResolveImages")
+        return api.ResolveImagesResponse()
+
     async def ListStackRevisions(
         self, request: Any, context: Any
     ) -> api.ListStackRevisionsResponse:

@@ -30,6 +30,11 @@ class FakeVolumes(FakeSwarm):
         self.called("GetVolume")
         return self._volume_summary(self.find("volumes", request.volume))
 
+    async def ReattachVolume(self, request: Any, context: Any) -> Volume:
+        self.called("ReattachVolume")
+        row = self.find("volumes", request.volume)
+        return Volume(id=row.id, spec=row.spec, node_ids=[request.node])
+
     async def RemoveVolume(self, request: Any, context: Any) -> api.RemoveVolumeResponse:
         self.called("RemoveVolume")
         row = self.find("volumes", request.volume)

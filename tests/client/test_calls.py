@@ -83,6 +83,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     volume = await client.create_volume(VolumeSpec(name="data"))
     assert [one.volume.id for one in await client.volumes()] == [volume.id]
     assert (await client.volume("data")).volume.id == volume.id
+    assert (await client.reattach_volume("data", "n2")).node_ids == ["n2"]
+    assert not (await client.resolve_images(["web:1"])).errors
     await client.remove_volume("data")
     answer = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
     assert [change.action for change in answer.changes] == ["created"]

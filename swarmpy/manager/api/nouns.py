@@ -11,6 +11,7 @@ from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.events import Events
 from swarmpy.manager.api.exec import Exec
 from swarmpy.manager.api.explain import Explain
+from swarmpy.manager.api.images import Images
 from swarmpy.manager.api.load_balancers import LoadBalancers
 from swarmpy.manager.api.logs import Logs
 from swarmpy.manager.api.networks import Networks
@@ -37,7 +38,7 @@ def control_parts(seat: Seat, lead: Callable[[], Lead]) -> list[object]:
     return [
         *(noun(seat) for noun in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         *(noun(seat) for noun in (Configs, Secrets, Registries, Networks, LoadBalancers)),
-        *(noun(seat) for noun in (Volumes, Stacks)),
+        *(noun(seat) for noun in (Volumes, Stacks, Images)),
         *(noun(seat) for noun in (Objects, Accounts)),
         *(noun(seat) for noun in (Explain, Rebalance, Watch, Events)),
         *(noun(seat, lead) for noun in (Nodes, Logs, Exec, Usage, Routes)),

@@ -6,7 +6,7 @@ from swarmpy.core.references import resolve_references
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.manager.api.service_rows import restart, resume, return_to, roll_back
 from swarmpy.manager.api.services import edit_service, names_for
-from swarmpy.manager.image_pins import repin
+from swarmpy.manager.image_pins import digests_of_revision
 from swarmpy.manager.revisions import record
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
@@ -38,14 +38,18 @@ class Rollouts:
             if request.revision:
                 spec = _revision(tx.view, service, request.revision).spec
                 resolved = resolve_references(spec, names_for(spec, tx.view))
-                return_to(service, resolved, self._seat.now_ms)
+                digests = digests_of_revision(tx.view, service, spec, request.revision)
+                tasks = tx.view.tasks.by("service_id", service.id)
+                return_to(service, resolved, digests, tasks, self._seat.now_ms)
                 reason = f"rolled back to revision {request.revision}"
             else:
                 _require_previous(service)
-                roll_back(service, self._seat.now_ms)
+                digests = dict(service.previous_image_digests) or digests_of_revision(
+                    tx.view, service, service.previous_spec, service.revision - 1
+                )
+                roll_back(service, digests, self._seat.now_ms)
                 reason = "rolled back"
             record(tx, service, reason, self._seat.ids)
-            repin(tx, service)
 
         return await edit_service(self._seat, request.service, change)
 
@@ -96,6 +100,6 @@ def _require_previous(service: Service) -> None:
     if not service.HasField("previous_spec"):
         raise WrongState(
             f"service {service.spec.name!r} has no previous spec to return to",
-            remedy="it was never updated, or was rolled back already; "
+            remedy="it was never updated, was rolled back already, or no earlier version came up; "
             f"for others: swarmpy service history {service.spec.name}",
         )

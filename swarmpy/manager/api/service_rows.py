@@ -2,58 +2,82 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
+from swarmpy.core.image_pins import (
+    NO_DIGESTS,
+    changed_digests,
+    digests_for,
+    next_pins,
+    restored_pins,
+    set_pins,
+)
 from swarmpy.core.mode import in_present_size
-from swarmpy.core.rollout.success import has_come_up
+from swarmpy.core.rollout.success import has_come_up, has_failed_to_come_up, has_working_task
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
+    ImagePins,
     Service,
     Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 
 
-def begin(service: Service) -> Service:
-    """Make a new row ready to be stored: its first version, nothing allocated."""
+def begin(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:
+    """Make a new row ready to be stored: its first version, nothing allocated.
+
+    `resolved` maps images to the digests that their registries returned.
+    """
     service.spec_version = 1
     service.ports_allocated = False
+    set_pins(service, next_pins(service, service.spec, resolved))
     return service
 
 
-def set_spec(service: Service, spec: ServiceSpec, tasks: Iterable[Task]) -> None:
-    """Make `spec` what the service shall be; `tasks` are all it has.
+def set_spec(
+    service: Service,
+    spec: ServiceSpec,
+    tasks: Iterable[Task],
+    resolved: Mapping[str, str] = NO_DIGESTS,
+) -> None:
+    """Make `spec` what the service shall be; `tasks` are all it has, `resolved` is as in `begin`.
 
-    A rollback returns to the old one; where that failed, or runs the same and is still on its way,
-    to the one before. Tasks are replaced only when what they run has changed, and ports are looked
+    Tasks are replaced only when their spec or an image's digest has changed, and ports are looked
     at again only when what the service publishes has. A new size alone is no new version.
     """
-    if in_present_size(service, spec) == service.spec:
+    rows = list(tasks)
+    has_new_digest = bool(changed_digests(service, spec, resolved, rows))
+    if in_present_size(service, spec) == service.spec and not has_new_digest:
         service.spec.CopyFrom(spec)
         return
-    _note_success(service, tasks)
-    is_proven = service.proven_revision == service.revision
-    has_failed = service.rollout.state == ROLLOUT_STATE_PAUSED
-    is_passed_over = not is_proven and (has_failed or service.spec.task == spec.task)
-    if not is_passed_over or not service.HasField("previous_spec"):
-        service.previous_spec.CopyFrom(service.spec)
-    _replace(service, spec)
+    changes_tasks = has_new_digest or service.spec.task != spec.task
+    _keep_as_previous(service, rows, changes_tasks=changes_tasks)
+    _replace(service, spec, next_pins(service, spec, resolved), changes_tasks=changes_tasks)
 
 
-def roll_back(service: Service, now_ms: int) -> None:
-    """Put the previous spec back, for good: rolling back twice is not rolling forward."""
+def roll_back(service: Service, digests: Mapping[str, str], now_ms: int) -> None:
+    """Put the previous spec back, with the digests that it ran. Rolling back twice is not rolling
+    forward.
+    """
     previous = in_present_size(service, service.previous_spec)
     service.ClearField("previous_spec")
-    _turn_back(service, previous, now_ms)
+    service.ClearField("previous_image_digests")
+    _turn_back(service, previous, digests, now_ms)
 
 
-def return_to(service: Service, revision: ServiceSpec, now_ms: int) -> None:
-    """Put the spec of a revision back."""
+def return_to(
+    service: Service,
+    revision: ServiceSpec,
+    digests: Mapping[str, str],
+    tasks: Iterable[Task],
+    now_ms: int,
+) -> None:
+    """Put the spec of a revision back, with the digests that it ran."""
     spec = in_present_size(service, revision)
-    service.previous_spec.CopyFrom(service.spec)
-    _turn_back(service, spec, now_ms)
+    _keep_as_previous(service, list(tasks), changes_tasks=True)
+    _turn_back(service, spec, digests, now_ms)
 
 
 def resume(service: Service, now_ms: int) -> None:
@@ -70,30 +94,51 @@ def restart(service: Service, tasks: Iterable[Task]) -> None:
 
     That is no other version: what a rollback returns to stays what it is.
     """
-    _note_success(service, tasks)
+    _note_success(service, list(tasks))
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.task.force_update += 1
-    _replace(service, spec)
+    _replace(service, spec, next_pins(service, spec, NO_DIGESTS), changes_tasks=True)
 
 
-def _note_success(service: Service, tasks: Iterable[Task]) -> None:
+def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks: bool) -> None:
+    """Make the version that is about to be replaced the target of a rollback, unless it failed, or
+    it is unproven and an earlier target exists that is safer.
+    """
+    _note_success(service, tasks)
+    if service.proven_revision != service.revision:
+        if has_failed_to_come_up(service, tasks):
+            return
+        is_doubtful = not changes_tasks or not has_working_task(service, tasks)
+        if is_doubtful and service.HasField("previous_spec"):
+            return
+    service.previous_spec.CopyFrom(service.spec)
+    service.ClearField("previous_image_digests")
+    service.previous_image_digests.update(digests_for(service))
+
+
+def _note_success(service: Service, tasks: Sequence[Task]) -> None:
     """Remember that what the service is now has come up, if it has: it is about to change."""
-    if has_come_up(service, tasks):
+    if has_come_up(service, tasks) and not has_failed_to_come_up(service, tasks):
         service.proven_revision = service.revision
 
 
-def _turn_back(service: Service, spec: ServiceSpec, now_ms: int) -> None:
-    if _replace(service, spec):
+def _turn_back(
+    service: Service, spec: ServiceSpec, digests: Mapping[str, str], now_ms: int
+) -> None:
+    pins = restored_pins(service, spec, digests)
+    changes_digests = not spec.no_resolve_image and dict(pins.digests) != dict(digests_for(service))
+    changes_tasks = changes_digests or service.spec.task != spec.task
+    _replace(service, spec, pins, changes_tasks=changes_tasks)
+    if changes_tasks:
         service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
         service.rollout.message = "rollback was asked for"
         service.rollout.started_at_ms = now_ms
         service.rollout.spec_version = service.spec_version
 
 
-def _replace(service: Service, spec: ServiceSpec) -> bool:
-    """Set the spec; return whether tasks must be replaced."""
-    changes_tasks = service.spec.task != spec.task
+def _replace(service: Service, spec: ServiceSpec, pins: ImagePins, *, changes_tasks: bool) -> None:
+    """Set the spec and its pins; with `changes_tasks`, as a new version that replaces tasks."""
     if changes_tasks:
         service.spec_version += 1
         service.ClearField("rollout")
@@ -101,4 +146,4 @@ def _replace(service: Service, spec: ServiceSpec) -> bool:
         service.ports_allocated = False
         service.allocation_error = ""
     service.spec.CopyFrom(spec)
-    return changes_tasks
+    set_pins(service, pins)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from swarmpy.core.image_pins import changed_digests, validate_digests
 from swarmpy.core.mode import can_be_scaled, resize
 from swarmpy.core.stack import Names, resolve_references
 from swarmpy.core.stack_services import refuse_ending
@@ -64,6 +65,7 @@ class Services:
         Raises:
             Conflict: the service changed since that version.
         """
+        validate_digests(request.image_digests)
 
         def change(tx: Editor, service: Service) -> None:
             if request.version and request.version != service.version:
@@ -76,8 +78,9 @@ class Services:
             refuse_taken_ports(spec, tx.view.services, (service.id,))
             refuse_misused([(spec.name, spec)], finder(tx.view))
             refuse_circle([spec], tx.view.services)
-            if spec != service.spec:
-                set_spec(service, spec, tx.view.tasks.by("service_id", service.id))
+            tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
+            if spec != service.spec or changed_digests(service, spec, digests, tasks):
+                set_spec(service, spec, tasks, digests)
                 record(tx, service, request.reason or "updated", self._seat.ids)
 
         return await edit_service(self._seat, request.service, change)

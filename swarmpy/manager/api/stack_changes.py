@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
+from swarmpy.core.image_pins import NO_DIGESTS
 from swarmpy.core.stack import Leaves, Present, StackPlan, all_leave, plan
+from swarmpy.core.stack_images import with_digests
 from swarmpy.core.stack_rules import KINDS, RulePlan
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
@@ -58,12 +61,23 @@ class StackChanges:
             )
         return named[0]
 
-    def change(self, spec: StackSpec, stack_id: str, leaves: Leaves = all_leave) -> StackPlan:
-        """Write what makes the stack as `spec` says; return what that is. Raises as `plan`."""
+    def change(
+        self,
+        spec: StackSpec,
+        stack_id: str,
+        leaves: Leaves = all_leave,
+        digests: Mapping[str, str] = NO_DIGESTS,
+    ) -> StackPlan:
+        """Write what makes the stack as `spec` says; return what that is. Raises as `plan`.
+
+        `digests` maps images to the digests that the services are to run.
+        """
         refuse_bad_certificates(self.tx.view, spec, self.seat.clock.now())
         planned = self._plan(spec, stack_id, leaves)
         _refuse_ports(self.tx.view, planned)
-        _write(self.seat, self.tx, planned, stack_id, self.reason)
+        tasks_of = partial(self.tx.view.tasks.by, "service_id")
+        planned = with_digests(planned, self.tx.view.services, tasks_of, digests)
+        _write(self.seat, self.tx, planned, stack_id, self.reason, digests)
         move_followers(self.seat, self.tx, [*planned.create_configs, *planned.create_secrets])
         return planned
 
@@ -115,7 +129,14 @@ def _present(view: View, spec: StackSpec, stack_id: str, made: Sequence[Network]
     )
 
 
-def _write(seat: Seat, tx: Editor, planned: StackPlan, stack_id: str, reason: str) -> None:
+def _write(
+    seat: Seat,
+    tx: Editor,
+    planned: StackPlan,
+    stack_id: str,
+    reason: str,
+    digests: Mapping[str, str],
+) -> None:
     for network in planned.create_networks:
         tx.networks.create(network)
     for network_id, network_spec in planned.update_networks:
@@ -127,10 +148,10 @@ def _write(seat: Seat, tx: Editor, planned: StackPlan, stack_id: str, reason: st
     for secret in planned.create_secrets:
         tx.secrets.create(secret)
     for service in planned.create_services:
-        record(tx, tx.services.create(begin(service)), reason or "created", seat.ids)
+        record(tx, tx.services.create(begin(service, digests)), reason or "created", seat.ids)
     for service_id, service_spec in planned.update_services:
         with tx.services.edit(service_id) as updated:
-            set_spec(updated, service_spec, tx.view.tasks.by("service_id", service_id))
+            set_spec(updated, service_spec, tx.view.tasks.by("service_id", service_id), digests)
             record(tx, updated, reason or "deployed", seat.ids)
     for cron_job in planned.create_cron_jobs:
         tx.cron_jobs.create(cron_jobs.begin(cron_job, seat.now_ms))

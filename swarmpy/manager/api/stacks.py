@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.core.forecast import Swarm, forecast
+from swarmpy.core.image_pins import validate_digests
 from swarmpy.core.stack import StackPlan
 from swarmpy.core.validate import validate_stack
 from swarmpy.errors import Clash
@@ -43,9 +44,11 @@ class Stacks:
         """
 
         def decide(tx: Editor) -> DeployStackResponse:
-            spec = request.spec
+            spec, digests = request.spec, dict(request.image_digests)
+            validate_digests(digests)
             if request.revision:
-                spec = stack_revisions.find(tx.view, spec.name, request.revision)
+                spec, recorded = stack_revisions.find(tx.view, spec.name, request.revision)
+                digests = {**recorded, **digests}
             validate_stack(spec)
             changes = StackChanges(self._seat, tx, request.reason)
             stack = changes.begin(spec.name)
@@ -53,8 +56,8 @@ class Stacks:
             _refuse_moved(spec.name, index, request.check_index)
             with tx.stacks.edit(stack.id) as edited:
                 edited.source = spec.source
-            planned = changes.change(spec, stack.id)
-            stack_revisions.record(tx, stack, spec, planned, request.reason, self._seat.ids)
+            planned = changes.change(spec, stack.id, digests=digests)
+            stack_revisions.record(self._seat, tx, stack, spec, planned, request.reason)
             forecasts = self._forecast(tx, planned) if request.dry_run else []
             return DeployStackResponse(
                 stack=stack, changes=planned.changes, index=index, forecasts=forecasts
@@ -96,7 +99,7 @@ class Stacks:
     ) -> ListStackRevisionsResponse:
         view = await self._seat.read()
         stack = view.stacks.resolve(request.stack)
-        return ListStackRevisionsResponse(revisions=stack_revisions.revisions_of(view, stack.id))
+        return ListStackRevisionsResponse(revisions=stack_revisions.history(view, stack.id))
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
         view = await self._seat.read()

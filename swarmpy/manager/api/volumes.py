@@ -9,9 +9,11 @@ from swarmpy.core.references import task_spec
 from swarmpy.core.task_life import is_live
 from swarmpy.core.tell import task_name
 from swarmpy.core.validate_volume import validate_volume
+from swarmpy.core.volume_reattach import can_be_reattached, check_reattach, owner_id, reattach
 from swarmpy.core.volumes import is_made_for_a_slot, mounted
-from swarmpy.errors import AlreadyExists, InUse
+from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.find import find_node
+from swarmpy.manager.perform import perform
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.volume_claims import finder
 from swarmpy.pb.control_pb2 import (
@@ -19,11 +21,12 @@ from swarmpy.pb.control_pb2 import (
     GetVolumeRequest,
     ListVolumesRequest,
     ListVolumesResponse,
+    ReattachVolumeRequest,
     RemoveVolumeRequest,
     RemoveVolumeResponse,
     VolumeSummary,
 )
-from swarmpy.pb.objects_pb2 import Task, Volume
+from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
     TASK_STATE_NEW,
@@ -89,6 +92,48 @@ class Volumes:
 
         await self._seat.write(decide)
         return RemoveVolumeResponse()
+
+    async def reattach_volume(self, request: ReattachVolumeRequest) -> Volume:
+        """Bind a volume to another node that holds its data. Repeating the call changes nothing.
+
+        Raises:
+            WrongState: the volume is not on a single node, or the node does not report its data.
+            InUse: a task may still write the volume on its current node.
+        """
+
+        def decide(tx: Editor) -> str:
+            view = tx.view
+            row = find_volume(view, request.volume)
+            if not can_be_reattached(row):
+                raise WrongState(
+                    f"volume {row.spec.name!r} cannot be reattached: only a pinned volume or the "
+                    "volume of one slot can, unless it is being removed",
+                    remedy="choose one that has a NODE in swarmpy volume ls",
+                )
+            node, owner = _find_holder(view, row, request.node), owner_id(row)
+            if node.id != owner:
+                tasks = view.tasks.by("node_id", owner) if owner else []
+                check_reattach(row, node, view.nodes.find(owner), tasks)
+                members = [one for one in row.candidate_node_ids if one in view.nodes]
+                now_ms = self._seat.now_ms
+                perform(tx, reattach(row, node, members, tasks, now_ms), self._seat.ids, now_ms)
+            return row.id
+
+        volume_id = await self._seat.write(decide)
+        return self._seat.store.view.volumes.get(volume_id)
+
+
+def _find_holder(view: View, row: Volume, reference: str) -> Node:
+    """Return the node that `reference` names. A rejoined machine shares its hostname with its old
+    node, so a hostname is looked up among the candidates first, and then the owner.
+    """
+    for ids in (row.candidate_node_ids, row.node_ids):
+        nodes = (view.nodes.find(node_id) for node_id in ids)
+        named = [one for one in nodes if one is not None and one.description.hostname == reference]
+        ready = [one for one in named if one.status.state == NODE_STATE_READY]
+        if len(ready) == 1:
+            return ready[0]
+    return find_node(view, reference)
 
 
 def find_volume(view: View, reference: str) -> Volume:

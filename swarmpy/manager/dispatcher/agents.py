@@ -12,6 +12,7 @@ from swarmpy.core.tell import port_name
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.manager.dispatcher.liveness import store_state
 from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.dispatcher.volume_inventory import record_inventory
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.lead import Lead
 from swarmpy.manager.leash import until_first_ends
@@ -96,6 +97,7 @@ class Agents:
         return ManagerMessage(
             welcome=Welcome(
                 heartbeat_s=self._seat.heartbeat_s,
+                accepts_volume_inventory=True,
                 node_id=peer.node_id,
                 now_ms=self._seat.now_ms,
             )
@@ -125,7 +127,13 @@ class Agents:
                 case "engine":
                     await self._note_engine(session.node_id, message.engine.silence)
                 case _:
-                    _take_answer(lead, session.node_id, message)
+                    await self._take_other(lead, session.node_id, message)
+
+    async def _take_other(self, lead: Lead, node_id: str, message: AgentMessage) -> None:
+        if message.HasField("volume_inventory"):
+            await record_inventory(self._seat, lead.roster, node_id, message.volume_inventory)
+        else:
+            _take_answer(lead, node_id, message)
 
     async def _describe(self, node_id: str, description: NodeDescription) -> None:
         def decide(tx: Editor) -> None:

@@ -15,6 +15,7 @@ from swarmpy.manager.loops.replicated import ReplicatedLoop
 from swarmpy.manager.loops.restart import RestartLoop
 from swarmpy.manager.loops.rollout import RolloutLoop
 from swarmpy.manager.loops.routes import RouteLoop
+from swarmpy.manager.loops.stack_outcomes import StackOutcomeLoop
 from swarmpy.manager.loops.stateful import StatefulLoop
 from swarmpy.manager.loops.volumes import VolumeLoop
 
@@ -32,6 +33,7 @@ ORCHESTRATION_LOOPS: tuple[type[ControlLoop], ...] = (
     RebalanceLoop,
     TaskReapLoop,
     StackReapLoop,
+    StackOutcomeLoop,
     VolumeLoop,
     RouteLoop,
 )

@@ -61,13 +61,16 @@ async def test_a_task_goes_where_the_driver_of_its_volume_is(manager: Manager) -
     ("where", "reason"),
     [
         ("down", "volume data-db-0 is on node b, which is down: its heartbeats have stopped; "
-         "start b again, or `swarmpy volume rm --force data-db-0` to begin with new data"),
+         "start b again, or, if it rejoined as a new node, `swarmpy volume reattach data-db-0 "
+         "NODE` (`swarmpy volume ls` shows which nodes hold the data)"),
         ("drained", "volume data-db-0 is on node b, which is drained: it gives its tasks away; "
          "swarmpy node update --availability active b"),
         ("maintained", "volume data-db-0 is on node b, which is in maintenance: it gives its "
          "tasks away until that is over; swarmpy node maintenance --clear b"),
         ("gone", "volume data-db-0 is on node b, which is not in the swarm any more; "
-         "`swarmpy volume rm --force data-db-0` to begin with new data"),
+         "join the machine that has the data and stop its old containers; if this task still "
+         "waits, `swarmpy volume reattach data-db-0 NODE` (`swarmpy volume ls` shows which nodes "
+         "hold the data)"),
     ],
 )  # fmt: skip
 async def test_a_task_that_waits_for_its_volume_s_node_says_what_would_help(

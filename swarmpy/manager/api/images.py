@@ -1,0 +1,63 @@
+"""Resolves image tags to digests at their registries."""
+
+from __future__ import annotations
+
+import asyncio
+
+from swarmpy.core.image_name import is_tagged_name, registry_of
+from swarmpy.core.image_pins import digests_for
+from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
+from swarmpy.manager.seat import Seat
+from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
+from swarmpy.task_group import TaskGroup
+
+RESOLVE_TIMEOUT_S = 10.0
+"""Limit for all lookups of one request together."""
+
+
+class Images:
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def resolve_images(self, request: ResolveImagesRequest) -> ResolveImagesResponse:
+        """Look up all images concurrently. A failed lookup is reported for its image alone.
+
+        Raises:
+            InvalidInput: an image name is malformed.
+        """
+        images = sorted({image for image in request.images if "@" not in image})
+        for image in images:
+            if not is_tagged_name(image):
+                raise InvalidInput(
+                    f"invalid image name {image!r}", remedy="write [REGISTRY/]REPOSITORY[:TAG]"
+                )
+        view = await self._seat.read()
+        pinned = {image for service in view.services for image in digests_for(service)}
+        response = ResolveImagesResponse()
+
+        async def resolve(image: str) -> None:
+            try:
+                async with asyncio.timeout(RESOLVE_TIMEOUT_S):
+                    if digest := await self._look_up(image, is_pinned=image in pinned):
+                        response.digests[image] = digest
+            except TimeoutError:
+                response.errors[image] = f"no answer within {RESOLVE_TIMEOUT_S:g} s"
+            except SwarmPyError as error:
+                response.errors[image] = error.message
+
+        async with TaskGroup() as group:
+            for image in images:
+                group.create_task(resolve(image))
+        return response
+
+    async def _look_up(self, image: str, *, is_pinned: bool) -> str:
+        """Return the digest, or "" for an image that does not come from a registry."""
+        resolver, view = self._seat.images, self._seat.store.view
+        if resolver is None:
+            if any(node.description.engine.startswith("docker") for node in view.nodes):
+                raise EngineUnavailable("the leading manager runs without a container engine")
+            return ""
+        if not is_pinned and await resolver.is_local_only(image):
+            return ""
+        credentials = view.registry_credentials.by("registry", registry_of(image))
+        return await resolver.digest(image, credentials[0] if credentials else None)

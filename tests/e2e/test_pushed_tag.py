@@ -1,0 +1,102 @@
+"""A tag that is pushed again is rolled out, with the docker-registry server on loopback."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import socket
+import subprocess
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.e2e.local_swarm import docker, local_swarm
+
+pytestmark = pytest.mark.engine
+
+STACK = """
+services:
+  web:
+    image: {image}
+    stop_grace_period: 1s
+    deploy: {{replicas: 2, update_config: {{parallelism: 0, monitor: 1s}}}}
+  local: {{image: "swarmpy/hello:1", stop_grace_period: 1s}}
+"""
+
+
+@contextlib.contextmanager
+def registry(directory):
+    """Run a registry; give its address and its process."""
+    if shutil.which("docker-registry") is None:
+        pytest.skip("docker-registry is not installed: run scripts/test as root")
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    config = directory / "registry.yml"
+    config.write_text(
+        f"{{version: 0.1, http: {{addr: '127.0.0.1:{port}'}}, "
+        f"storage: {{filesystem: {{rootdirectory: '{directory}/data'}}}}}}"
+    )
+
+    def listens():
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    argv = ["docker-registry", "serve", str(config)]
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            until(listens, 60, "the registry listens")
+            yield f"127.0.0.1:{port}", process
+        finally:
+            process.kill()
+
+
+def push(version, image):
+    docker("tag", f"swarmpy/hello:{version}", image)
+    docker("push", image)
+
+
+def test_a_pushed_tag_is_planned_deployed_and_rolled_back(tmp_path):
+    with registry(tmp_path) as (address, server), local_swarm(workers=0) as swarm:
+        image, file = f"{address}/app:latest", tmp_path / "stack.yaml"
+        file.write_text(STACK.format(image=image))
+        deploy = ("stack", "deploy", "-c", str(file), "shop")
+
+        def containers():
+            return sorted(task["status"]["container_id"] for task in swarm.tasks("shop_web"))
+
+        def versions():
+            return [docker("exec", one, "sh", "-c", "echo $VERSION")[0] for one in containers()]
+
+        push(1, image)
+        first = swarm.run(*deploy)
+        assert (first.returncode, first.stderr) == (0, ""), "the local image is not looked up"
+        running = containers()
+        assert "unchanged service shop_web" in swarm.must(*deploy)
+        swarm.must("service", "update", "--image", image, "shop_web")
+
+        push(2, image)
+        docker("tag", "swarmpy/hello:1", image)  # the node's tag is out of date
+        plan = swarm.run(*deploy, "--dry-run")
+        assert plan.returncode == 2
+        assert f"digest[{image}]: sha256:" in plan.stdout
+        assert "tasks of shop_web: 2 replaced" in plan.stdout
+        assert "unchanged service shop_web" in swarm.must(*deploy, "--resolve-image", "changed")
+        assert containers() == running
+
+        assert "updated   service shop_web" in swarm.must(*deploy)
+        assert versions() == ["2", "2"]
+        assert "to revision 1" in swarm.must("stack", "rollback", "shop")
+        assert versions() == ["1", "1"]
+        outcomes = [row["outcome"] for row in swarm.rows("stack", "history", "shop")]
+        assert outcomes[:2] == ["succeeded", "succeeded"]
+        swarm.must("service", "update", "--image", image, "shop_web")
+        assert versions() == ["2", "2"]
+
+        running = containers()
+        server.kill()
+        server.wait()
+        offline = swarm.run(*deploy)
+        assert offline.returncode == 0
+        assert f"cannot resolve {image}" in offline.stderr
+        assert containers() == running
+    docker("rmi", image)
