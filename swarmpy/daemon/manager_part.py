@@ -36,6 +36,7 @@ from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
+from swarmpy.runtime.docker_images import DockerImageResolver
 from swarmpy.seams import Clock, Disk, Neighbours
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import Seal
@@ -94,6 +95,7 @@ class ManagerPart:
         )
         self._raft = ConsensusThread(self._node, self._side)
         self._store.connect(self._raft.propose)
+        self._images = DockerImageResolver(settings.docker_host)
         self._manager = Manager(
             store=self._store,
             consensus=self._raft,
@@ -103,6 +105,7 @@ class ManagerPart:
             rng=rng,
             neighbours=neighbours,
             at_home=self._side.run_at_home,
+            images=None if settings.runtime == "process" else self._images,
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
@@ -118,6 +121,7 @@ class ManagerPart:
                 await self._take_part(founding)
         finally:
             self._port.close()
+            self._images.close()
 
     async def _take_part(self, founding: Founding | None) -> None:
         settings = self._settings
