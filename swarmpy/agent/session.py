@@ -25,6 +25,7 @@ from swarmpy.agent.usage import measure
 from swarmpy.agent.volumes import Volumes
 from swarmpy.agent.worker import Worker
 from swarmpy.core.protocol_versions import (
+    DISPATCHER,
     SUPPORTED,
     from_wire,
     protocols_with_leader,
@@ -51,6 +52,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 WELCOME_TIMEOUT_S = 10.0
+VOLUME_INVENTORY_SINCE = 2
+"""A leader with an older dispatcher protocol version ends the session on that message."""
 REQUESTS_AT_ONCE = 64
 """Log and exec requests that one session serves at a time; more are not taken up."""
 
@@ -84,6 +87,8 @@ class Session:
     def __init__(self, stub: DispatcherAsyncStub, parts: Parts) -> None:
         self.was_welcome = False
         self._node_id = ""
+        self._version = 1
+        """The dispatcher protocol version that was agreed with the leader."""
         self._stub = stub
         self._parts = parts
         self._call: Stream[AgentMessage, ManagerMessage] = Stream(
@@ -111,6 +116,8 @@ class Session:
                 group.create_task(self._tell("volumes_removed", self._parts.volumes.removed))
                 group.create_task(self._tell("disk", self._parts.disk.report))
                 group.create_task(self._tell("engine", self._parts.engine.report))
+                if self._version >= VOLUME_INVENTORY_SINCE:
+                    group.create_task(self._tell("volume_inventory", self._parts.volumes.inventory))
         except* SwarmPyError as group_of_errors:
             failures = _leaves(group_of_errors)
         finally:
@@ -132,6 +139,7 @@ class Session:
         self._parts.time.heard(welcome.now_ms)
         self.was_welcome = True
         self._node_id = welcome.node_id
+        self._version = min(SUPPORTED[DISPATCHER].newest, leader[DISPATCHER].newest)
         log.info("session_opened", node=welcome.node_id)
         return welcome.heartbeat_s
 

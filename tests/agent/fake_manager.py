@@ -66,9 +66,10 @@ class FakeManager(DispatcherServicer):
 
     def __init__(self, clock: Clock) -> None:
         self.refusal: SwarmPyError | None = None
-        self.protocols = to_wire(SUPPORTED)
         """What every new session is answered with, if anything."""
+        self.protocols = to_wire(SUPPORTED)
         self.acknowledges = True
+        self.inventories: list[list[str]] = []
         self.skew_ms = 0
         self.hellos: list[Hello] = []
         self.heartbeats = 0
@@ -151,6 +152,8 @@ class FakeManager(DispatcherServicer):
             async with asyncio.TaskGroup() as group:
                 writing = group.create_task(self._write(self._outbox, context))
                 async for message in request_iterator:
+                    if message.HasField("volume_inventory"):
+                        self.inventories.append(list(message.volume_inventory.volume_ids))
                     self._hear(message)
                 writing.cancel()
         finally:

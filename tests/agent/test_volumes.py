@@ -1,5 +1,6 @@
 """An agent removes the volumes that are to go, once nothing runs with them, and says so."""
 
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
@@ -70,3 +71,22 @@ async def test_nothing_is_removed_that_managers_merely_do_not_name(bed: Bed) -> 
     bed.start_agent()
     await bed.clock.sleep(10)
     assert bed.runtime.volumes == {"v9": "data-of-somebody"}
+
+
+@on_one_machine
+async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts_it(
+    bed: Bed,
+) -> None:
+    bed.runtime.volumes["v0"] = "data"
+    await bed.start_manager()
+    bed.manager.protocols = []
+    bed.start_agent()
+    await bed.clock.sleep(30)
+    assert bed.manager.inventories == [], "an older leader would end the session"
+    await bed.stop_agent()
+    bed.manager.protocols = to_wire(SUPPORTED)
+    bed.start_agent()
+    await bed.clock.sleep(30)
+    bed.runtime.volumes.clear()
+    await bed.clock.sleep(30)
+    assert bed.manager.inventories == [["v0"], []]
