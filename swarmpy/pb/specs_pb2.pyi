@@ -299,6 +299,7 @@ class ContainerSpec(_message.Message):
     DNS_FIELD_NUMBER: _builtins.int
     STDIN_ONCE_FIELD_NUMBER: _builtins.int
     EXPANDS_FIELD_NUMBER: _builtins.int
+    RUN_AS_NON_ROOT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique in its task"""
     image: _builtins.str
@@ -320,6 +321,10 @@ class ContainerSpec(_message.Message):
     """its input ends when whoever first typed there leaves"""
     expands: _builtins.bool
     """$(NAME) in its command, arguments and environment is a variable of it"""
+    run_as_non_root: _builtins.bool
+    """Under the restricted Pod Security Standard: take the user ID from the image, in place of an
+    empty user or user 0, and refuse to start if that is root.
+    """
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """replaces the image's entrypoint"""
@@ -432,10 +437,11 @@ class ContainerSpec(_message.Message):
         dns: Global___DnsOptions | None = ...,
         stdin_once: _builtins.bool = ...,
         expands: _builtins.bool = ...,
+        run_as_non_root: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1842,6 +1848,8 @@ class ClusterSpec(_message.Message):
     REBALANCE_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
     NODE_CERTIFICATE_GRACE_S_FIELD_NUMBER: _builtins.int
+    SHARED_HOSTS_FIELD_NUMBER: _builtins.int
+    DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
     task_history: _builtins.int
@@ -1856,6 +1864,10 @@ class ClusterSpec(_message.Message):
     """of services that do not say; default spread"""
     node_certificate_grace_s: _builtins.float
     """how long after expiry a node may renew; default 365 days"""
+    default_pod_security: _builtins.str
+    """The Pod Security Standard for accounts that are not cluster administrators, in namespaces
+    without an enforce label: "privileged", "baseline" or "restricted". Empty: none is enforced.
+    """
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """CIDRs that subnets are cut from; default 10.48.0.0/12"""
@@ -1864,6 +1876,12 @@ class ClusterSpec(_message.Message):
     def rebalance(self) -> _types_pb2.RebalancePolicy: ...
     @_builtins.property
     def acme(self) -> Global___AcmeSettings: ...
+    @_builtins.property
+    def shared_hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Route hosts that any namespace may claim; "*" stands for routes without a host. In an update,
+        a list of one empty string removes all of them.
+        """
+
     def __init__(
         self,
         *,
@@ -1877,10 +1895,12 @@ class ClusterSpec(_message.Message):
         rebalance: _types_pb2.RebalancePolicy | None = ...,
         acme: Global___AcmeSettings | None = ...,
         node_certificate_grace_s: _builtins.float | None = ...,
+        shared_hosts: _abc.Iterable[_builtins.str] | None = ...,
+        default_pod_security: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "node_certificate_grace_s", b"node_certificate_grace_s", "rebalance", b"rebalance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "default_pod_security", b"default_pod_security", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "rebalance", b"rebalance", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
