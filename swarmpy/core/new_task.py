@@ -54,6 +54,7 @@ def new_task(
         drain_s=service.spec.endpoint.drain_s,
         job_iteration=service.job_iteration,
         image_digests=digests_for(service),
+        pod_security=service.pod_security,
     )
     task.status.state = _first_state(task)
     if mode_of(service) == REPLICATED_JOB:
@@ -98,6 +99,7 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
         name=task.name,
         hostname=task.hostname,
         image_digests=task.image_digests,
+        pod_security=task.pod_security,
     )
     following.status.state = _first_state(following)
     return following

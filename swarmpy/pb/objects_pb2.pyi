@@ -602,6 +602,7 @@ class Service(_message.Message):
     VIRTUAL_ADDRESSES_FIELD_NUMBER: _builtins.int
     VIRTUAL_ADDRESS_ERROR_FIELD_NUMBER: _builtins.int
     PROVEN_REVISION_FIELD_NUMBER: _builtins.int
+    POD_SECURITY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -627,6 +628,8 @@ class Service(_message.Message):
     """why it has none on one of them"""
     proven_revision: _builtins.int
     """number of its newest revision that came up: where an update that fails returns to"""
+    pod_security: _builtins.str
+    """the standard that its task template was admitted under; empty: none"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -673,10 +676,11 @@ class Service(_message.Message):
         virtual_addresses: _abc.Iterable[Global___VirtualAddress] | None = ...,
         virtual_address_error: _builtins.str = ...,
         proven_revision: _builtins.int = ...,
+        pod_security: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image_pins", b"image_pins", "job", b"job", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -791,6 +795,7 @@ class CronJob(_message.Message):
     REMOVING_FIELD_NUMBER: _builtins.int
     CONSIDERED_UNTIL_MS_FIELD_NUMBER: _builtins.int
     LAST_SCHEDULED_AT_MS_FIELD_NUMBER: _builtins.int
+    POD_SECURITY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -802,6 +807,8 @@ class CronJob(_message.Message):
     """every time of the schedule up to here was dealt with"""
     last_scheduled_at_ms: _builtins.int
     """of the newest run that the schedule started"""
+    pod_security: _builtins.str
+    """as in Service; its runs inherit it"""
     @_builtins.property
     def spec(self) -> _specs_pb2.CronJobSpec: ...
     def __init__(
@@ -816,10 +823,11 @@ class CronJob(_message.Message):
         removing: _builtins.bool = ...,
         considered_until_ms: _builtins.int = ...,
         last_scheduled_at_ms: _builtins.int = ...,
+        pod_security: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "removing", b"removing", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1059,6 +1067,7 @@ class Task(_message.Message):
     VOLUME_DRIVERS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     SEQUENCE_FIELD_NUMBER: _builtins.int
+    POD_SECURITY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1092,6 +1101,8 @@ class Task(_message.Message):
     """names of the volumes because of which it has its node from the start"""
     sequence: _builtins.int
     """greater than that of any task stored when it was made, whatever clocks say"""
+    pod_security: _builtins.str
+    """of its service when it was made; if set, it runs only in a container"""
     @_builtins.property
     def spec(self) -> _specs_pb2.TaskSpec: ...
     @_builtins.property
@@ -1150,10 +1161,11 @@ class Task(_message.Message):
         volume_drivers: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         sequence: _builtins.int = ...,
+        pod_security: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["eviction", b"eviction", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "ports", b"ports", "sequence", b"sequence", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "pending_reason", b"pending_reason", "pod_security", b"pod_security", "ports", b"ports", "sequence", b"sequence", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

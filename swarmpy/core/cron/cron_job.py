@@ -61,6 +61,7 @@ def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Servic
         stack_id=cron_job.stack_id,
         cron_job_id=cron_job.id,
         scheduled_at_ms=scheduled_at_ms,
+        pod_security=cron_job.pod_security,
     )
 
 
