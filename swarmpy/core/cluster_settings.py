@@ -7,10 +7,12 @@ from itertools import combinations
 
 from swarmpy.core.allocate.subnets import CUT_BITS
 from swarmpy.core.gossip.profile import PROFILES
+from swarmpy.core.http.host_claims import ANY_HOST
+from swarmpy.core.pod_security import LEVELS
 from swarmpy.core.validate_disruption import check_rebalance
 from swarmpy.core.validate_faults import Faults
 from swarmpy.core.validate_placement import check_strategy
-from swarmpy.core.validate_route import check_acme
+from swarmpy.core.validate_route import check_acme, check_host
 from swarmpy.pb.specs_pb2 import ClusterSpec
 
 HEARTBEAT_MIN_S, HEARTBEAT_MAX_S = 0.5, 60.0
@@ -23,6 +25,7 @@ def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
     for field, _ in settings.ListFields():
         spec.ClearField(field.name)  # type: ignore[arg-type]
     spec.MergeFrom(settings)
+    spec.shared_hosts[:] = sorted({host.lower() for host in spec.shared_hosts} - {""})
 
 
 def check_settings(settings: ClusterSpec, faults: Faults) -> None:
@@ -40,6 +43,12 @@ def check_settings(settings: ClusterSpec, faults: Faults) -> None:
     if settings.node_certificate_ttl_s:  # nodes look once an hour whether theirs is old
         least, most = DAY_S, 3650 * DAY_S
         faults.check_number("node_certificate_ttl_s", settings.node_certificate_ttl_s, least, most)
+    for number, host in enumerate(settings.shared_hosts):
+        if host not in {"", ANY_HOST}:
+            check_host(f"shared_hosts[{number}]", host, faults)
+    if (level := settings.default_pod_security) and level not in LEVELS:
+        known = f"one of {', '.join(LEVELS)}"
+        faults.add("default_pod_security", f"is {level!r}", known, "correct it")
     _check_pools(list(settings.address_pools), faults)
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from swarmpy.core.plugins import plugins_of
+from swarmpy.core.pod_security import checks_image_user
 from swarmpy.core.requests import reservations_of
 from swarmpy.core.schedule.affinity import SkewRule, Term, skew_rules, terms_of
 from swarmpy.core.schedule.domains import Domains
@@ -45,6 +46,10 @@ class Need:
     plugins: frozenset[str] = frozenset()
     """Of an engine: "log/journald", "volume/nfs"."""
     priority: int = 0
+    pod_security: str = ""
+    """The Pod Security Standard that the task was admitted under, if any."""
+    checks_image_user: bool = False
+    """The node must verify that the image's user is not root."""
     neighbours: Neighbours | None = field(default=None, compare=False)
 
     @property
@@ -80,6 +85,8 @@ class Need:
             skew_rules(placement),
             plugins_of(task),
             task.spec.priority,
+            task.pod_security,
+            checks_image_user(task),
         )
 
 

@@ -11,6 +11,7 @@ from swarmpy.core.schedule.neighbour_filters import Affinity, AntiAffinity, Topo
 from swarmpy.core.schedule.node_filters import Constraints, Kept, Platforms, Ready, Taints
 from swarmpy.core.schedule.node_tally import NodeTally
 from swarmpy.core.schedule.plugin_filter import Plugins
+from swarmpy.core.schedule.pod_security_filter import PodSecurity
 from swarmpy.core.schedule.usage_filters import (
     HostPorts,
     MaxReplicas,
@@ -24,6 +25,7 @@ NODE_FILTERS: tuple[Filter, ...] = (
     Taints(),
     Platforms(),
     Plugins(),
+    PodSecurity(),
     DiskRoom(),
 )
 USAGE_FILTERS: tuple[Filter, ...] = (

@@ -1,0 +1,60 @@
+"""Decides which namespace a route host belongs to.
+
+A pattern is an exact host, a wildcard ("*.example") or ANY_HOST for a route without a host. The
+requests for a pattern belong to the most specific claimed pattern that covers it, and among the
+claims of that pattern to the oldest.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
+
+ANY_HOST = "*"
+
+
+class HostClaim(NamedTuple):
+    pattern: str
+    namespace: str
+    created_at_ms: int
+
+
+def patterns_of(spec: RouteSpec) -> list[tuple[str, HttpMatch]]:
+    """Return each pattern of a route, in lower case, with the match that names it."""
+    return [
+        (host.lower(), match)
+        for match in spec.matches or [HttpMatch()]
+        for host in match.hosts or [ANY_HOST]
+    ]
+
+
+class HostOwners:
+    """The claims of all routes, and the patterns that the cluster shares."""
+
+    def __init__(self, claims: Iterable[HostClaim], shared: Collection[str]) -> None:
+        self._shared = shared
+        self._claims: dict[str, list[HostClaim]] = defaultdict(list)
+        for claim in claims:
+            self._claims[claim.pattern].append(claim)
+
+    def conflict(self, pattern: str, namespace: str) -> HostClaim | None:
+        """Return another namespace's claim whose requests a route for `pattern` could take."""
+        narrower = [one for one in self._claims if pattern in _covering(one)[1:]]
+        for affected in (pattern, *sorted(narrower)):
+            owning = next((one for one in _covering(affected) if one in self._claims), None)
+            if owning is None or owning in self._shared or affected in self._shared:
+                continue
+            claims = self._claims[owning]
+            first = min(claims, key=lambda one: (one.created_at_ms, one.namespace != namespace))
+            if first.namespace != namespace:
+                return first
+        return None
+
+
+def _covering(pattern: str) -> list[str]:
+    """Return the patterns that match every request of `pattern`, the most specific first."""
+    parent = pattern.partition(".")[2]
+    return list(dict.fromkeys([pattern, *([f"*.{parent}"] if parent else []), ANY_HOST]))
