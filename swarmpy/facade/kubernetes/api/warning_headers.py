@@ -1,0 +1,28 @@
+"""Returns the managers' warnings as HTTP Warning headers, which kubectl prints."""
+
+from __future__ import annotations
+
+import json
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from swarmpy.rpc import call_warnings
+
+
+class WarningHeaders:
+    """ASGI middleware: adds a header for each warning reported before the response starts."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        texts: list[str] = []
+
+        async def send_with_warnings(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                values = (f"299 - {json.dumps(text)}".encode() for text in dict.fromkeys(texts))
+                message["headers"] = [*message["headers"], *((b"warning", one) for one in values)]
+            await send(message)
+
+        with call_warnings.handled_by(texts.append):
+            await self._app(scope, receive, send_with_warnings)
