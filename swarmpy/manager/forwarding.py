@@ -21,6 +21,7 @@ from swarmpy.manager.permission import require_control
 from swarmpy.manager.rights import let_in
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Behaviour, Caller, Context, Ground, Method, Send, answer_on
+from swarmpy.rpc import call_warnings
 from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY, error_of
 from swarmpy.rpc.peer import Peer
 from swarmpy.seams import Transport
@@ -64,7 +65,8 @@ class ControlGate:
         """Return what gRPC calls for `method`."""
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
-            return await self._answer(method, request, context)
+            with call_warnings.sent_to_caller(context):
+                return await self._answer(method, request, context)
 
         return behaviour
 
@@ -134,7 +136,7 @@ class ControlGate:
         )
         try:
             if not method.streams_answer:
-                return await call  # type: ignore[no-any-return]
+                return await call_warnings.received(call)
             answers: AsyncIterator[bytes] = call
             async for answer in answers:
                 await caller.send(answer)
