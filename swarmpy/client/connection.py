@@ -25,6 +25,7 @@ from swarmpy.errors import (
     Unavailable,
 )
 from swarmpy.pb.control_pb2_grpc import ControlStub
+from swarmpy.rpc import call_warnings
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 
 if TYPE_CHECKING:
@@ -101,7 +102,8 @@ class Connection:
         async def once() -> A:
             stub = await self._stub()
             with errors_from_the_wire():
-                return await pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
+                call = pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
+                return await call_warnings.received(call)
 
         return await self._persist(once, may_pass)
 
@@ -116,7 +118,8 @@ class Connection:
             stub = await self._stub()
             try:
                 with errors_from_the_wire():
-                    return await pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
+                    call = pick(stub)(request, timeout=CALL_S, metadata=self._metadata)
+                    return await call_warnings.received(call)
             except Unavailable as error:
                 raise _after_sending(error) from error
 
