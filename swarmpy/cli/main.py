@@ -12,6 +12,7 @@ from swarmpy import __version__
 from swarmpy.cli.kubectl import VERBS, Verbs
 from swarmpy.cli.lazy import LazyGroup, load
 from swarmpy.errors import SwarmPyError
+from swarmpy.rpc import call_warnings
 
 COMMANDS = {
     "init": "Start a swarm on this machine.",
@@ -96,7 +97,8 @@ class Nouns(LazyGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run the command; an error becomes a message and its exit code, never a traceback."""
         try:
-            return super().invoke(ctx)
+            with call_warnings.handled_by(_warn):
+                return super().invoke(ctx)
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):
                 raise
@@ -105,6 +107,10 @@ class Nouns(LazyGroup):
             raise typer.Exit(error.exit_code) from error
         except KeyboardInterrupt:
             raise typer.Exit(130) from None
+
+
+def _warn(text: str) -> None:
+    typer.echo(f"warning: {text}", err=True)
 
 
 app = typer.Typer(
