@@ -38,6 +38,7 @@ from swarmpy.facade.kubernetes.api.reading import Listing, Listings, listings, l
 from swarmpy.facade.kubernetes.api.scale import scale_of
 from swarmpy.facade.kubernetes.api.status import failure, status_of, success
 from swarmpy.facade.kubernetes.api.table import table
+from swarmpy.facade.kubernetes.api.warning_headers import WarningHeaders
 from swarmpy.facade.kubernetes.api.watching import LONGEST_S, Watch
 from swarmpy.facade.kubernetes.api.writing import Writer
 from swarmpy.facade.kubernetes.patches import PATCHES
@@ -73,7 +74,7 @@ class Api:
             Route("/{path:path}", self._answer, methods=METHODS),
         ]
         named = Middleware(TrustedHostMiddleware, allowed_hosts=hosts)
-        return Starlette(routes=routes, middleware=[named])
+        return Starlette(routes=routes, middleware=[named, Middleware(WarningHeaders)])
 
     async def _answer(self, request: Request) -> Response:
         try:
