@@ -14,6 +14,8 @@ from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, RoleBindingSpec
 ANY = "*"
 EVERYTHING = AccessQuestion(verb=ANY, resource=ANY)
 READ = ("get", "list", "watch")
+USE = "use"
+"""The verb for shared things that are referred to, and have no Kubernetes object."""
 USER = "system:serviceaccount:"
 """Begins the name by which Kubernetes calls an account: system:serviceaccount:NAMESPACE:NAME."""
 GROUP = "system:serviceaccounts"
@@ -29,7 +31,8 @@ _EDIT = [
         verbs=[*READ, "create", "update", "patch", "delete"],
         groups=[ANY],
         resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "*/scale"],
-    )
+    ),
+    AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),
 ]
 BUILT_IN: Mapping[str, Sequence[AccessRule]] = {
     "cluster-admin": [AccessRule(verbs=[ANY], groups=[ANY], resources=[ANY])],

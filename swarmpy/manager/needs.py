@@ -1,6 +1,7 @@
 """What each call of the control API needs to be allowed to somebody who is no node.
 
-A call that is not here is for those who may do everything.
+A call that is not here is for those who may do everything. What the written objects refer to is
+checked in the transaction: see manager/authorization/.
 """
 
 from __future__ import annotations
@@ -9,11 +10,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from swarmpy.core.access import EVERYTHING
-from swarmpy.core.file_versions import REFERENCES, family_of, refers_to
-from swarmpy.core.pod import all_containers
+from swarmpy.core.file_versions import family_of
 from swarmpy.core.resources import resource_of
+from swarmpy.manager.api.file_versions import versions
 from swarmpy.manager.api.find import find_target, find_task
 from swarmpy.manager.api.removals import TABLES, find_named
+from swarmpy.manager.authorization.namespaces import Namespaces
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest, DeleteObjectsRequest
 from swarmpy.pb.objects_pb2 import (
@@ -28,14 +30,11 @@ from swarmpy.pb.objects_pb2 import (
     Stack,
     Task,
 )
-from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.view import View
 
 Need: TypeAlias = Callable[[View, Any], Iterable[AccessQuestion]]
 
-NO_STACK = "default"
-"""The namespace of what is in no stack."""
 RESOURCE_OF: Mapping[str, str] = {
     "cron_jobs": "cronjobs",
     "configs": "configmaps",
@@ -77,8 +76,7 @@ def namespace_of(view: View, row: Any) -> str:
             about = view.tasks.find(row.object_id) or view.services.find(row.object_id)
             return "" if about is None else namespace_of(view, about)
         case _:
-            stack = view.stacks.find(row.stack_id)
-            return NO_STACK if stack is None else stack.name
+            return Namespaces(view).of_row(row)
 
 
 def about(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
@@ -110,8 +108,6 @@ def _to_service(verb: str, part: str = "") -> Need:
     def need(view: View, request: Any) -> Iterator[AccessQuestion]:
         row = view.services.resolve(request.service)
         yield about(view, verb, resource_of(row) + part, row)
-        if hasattr(request, "spec"):
-            yield from _borrowed(view, namespace_of(view, row), request.spec.task)
 
     return need
 
@@ -120,6 +116,14 @@ def _to_row(verb: str, table: str, field: str) -> Need:
     def need(view: View, request: Any) -> Iterator[AccessQuestion]:
         row = view.table(table).resolve(getattr(request, field))
         yield about(view, verb, RESOURCE_OF[table], row)
+
+    return need
+
+
+def _to_versions(verb: str, table: str, field: str) -> Need:
+    def need(view: View, request: Any) -> Iterator[AccessQuestion]:
+        for row in versions(view.table(table), getattr(request, field)):
+            yield about(view, verb, RESOURCE_OF[table], row)
 
     return need
 
@@ -160,32 +164,6 @@ def _of_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
             is_there = view.table(field.name).by(index, item.name)
             verb = "patch" if is_there else "create"
             yield AccessQuestion(verb=verb, resource=resource, namespace=spec.name, name=name)
-            if field.name in {"services", "cron_jobs"}:
-                task = item.task if field.name == "services" else item.job.task
-                yield from _borrowed(view, spec.name, task)
-            elif field.name == "routes" and item.tls.secret:
-                secrets = view.secrets.by("family", item.tls.secret)
-                yield from _read(view, spec.name, "secrets", secrets)
-
-
-def _borrowed(view: View, namespace: str, task: TaskSpec) -> Iterator[AccessQuestion]:
-    """Ask for the right to read what containers would get from other namespaces."""
-    for kind, references in REFERENCES.items():
-        table = f"{kind}s"
-        for reference in references(task):
-            rows = [row for row in view.table(table) if refers_to(reference, row)]
-            yield from _read(view, namespace, table, rows)
-    for container in all_containers(task):
-        for mount in container.mounts:
-            if mount.type == MOUNT_TYPE_VOLUME:
-                volumes = view.volumes.by("name", mount.source)
-                yield from _read(view, namespace, "volumes", volumes)
-
-
-def _read(view: View, namespace: str, table: str, rows: Iterable[Any]) -> Iterator[AccessQuestion]:
-    for row in rows:
-        if namespace_of(view, row) != namespace:
-            yield about(view, "get", RESOURCE_OF[table], row)
 
 
 def _deleted(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuestion]:
@@ -212,8 +190,8 @@ NEEDS: Mapping[str, Need] = {
     ),
     "RemoveService": _to_service("delete"),
     "RemoveCronJob": _to_row("delete", "cron_jobs", "cron_job"),
-    "RemoveConfig": _to_row("delete", "configs", "config"),
-    "RemoveSecret": _to_row("delete", "secrets", "secret"),
+    "RemoveConfig": _to_versions("delete", "configs", "config"),
+    "RemoveSecret": _to_versions("delete", "secrets", "secret"),
     "RemoveLoadBalancer": _to_row("delete", "load_balancers", "load_balancer"),
     "GetTask": _to_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _to_pod("delete", lambda view, request: find_task(view, request.task)),

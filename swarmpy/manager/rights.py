@@ -12,6 +12,7 @@ from typing import Any
 from swarmpy.core.access import READ, USER, Grant, allows, grants_to, rule_for, told
 from swarmpy.core.resources import RESOURCES
 from swarmpy.errors import NotFound, PermissionDenied
+from swarmpy.manager.authorization.admission import CALLER, AccountCall
 from swarmpy.manager.needs import about, namespace_of, needs_of, resource_in
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Method, Send
@@ -76,17 +77,25 @@ async def let_in(
 ) -> tuple[Any, Send]:
     """Return the request and the way back of a call that an account may make.
 
+    From then on, every write of the calling task is authorized for that account.
+
     Raises:
         PermissionDenied: it may not, or is not there any more.
     """
     view = await seat.read()
-    account = _present(view, account_id)
     if method.streams_request:
         first = await anext(aiter(request), b"")
         request, asked = _after(first, request), method.request.FromString(first)
     else:
         asked = method.request.FromString(request)
-    rights_of(view, account).require(needs_of(view, method.name, asked))
+
+    def authorize(view: View) -> Rights:
+        rights = rights_of(view, _present(view, account_id))
+        rights.require(needs_of(view, method.name, asked))
+        return rights
+
+    authorize(view)
+    CALLER.set(AccountCall(asked, authorize))
     if isinstance(asked, CheckAccessRequest):
         asked.account = account_id  # it learns of nobody else's rights
         request = asked.SerializeToString()

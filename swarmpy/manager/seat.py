@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
+from swarmpy.manager.authorization.admission import admit
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.writes import Writes
 from swarmpy.pb.objects_pb2 import Node
@@ -91,6 +92,10 @@ class Seat:
         await self.consensus.read_barrier()
         return self.store.view
 
+    async def dry_run(self, decide: Callable[[Editor], T]) -> T:
+        """Return what `write` would return, or raise what it would refuse; commit nothing."""
+        return admit(Editor(await self.read()), decide)
+
     async def write(self, decide: Callable[[Editor], T]) -> T:
         """Commit what `decide` writes and return what it returned.
 
@@ -98,13 +103,14 @@ class Seat:
         What `decide` raises goes through, and nothing is written.
 
         Raises:
+            PermissionDenied: the caller may not write this: see manager/authorization/.
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
             Conflict: what it was decided on changed ten times over.
         """
 
         def decide_as_leader(tx: Editor) -> T:
             self.require_lead()
-            return decide(tx)
+            return admit(tx, decide)
 
         for _ in range(TRIES - 1):
             with suppress(Conflict):

@@ -105,6 +105,11 @@ class TableEditor(Generic[M]):
             elif row_id not in self._before or row != self._before[row_id]:
                 yield change_bytes(number, schema.field, row)
 
+    def written(self) -> list[tuple[M | None, M]]:
+        """Return (stored row or None, new row) for each row that is created or edited."""
+        rows = self._changed.items()
+        return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
+
     def places(self) -> Places:
         """Return where readers of the table find what this transaction changes."""
         rows = [*self._before.values(), *filter(None, self._changed.values())]

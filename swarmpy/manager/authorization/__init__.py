@@ -1,0 +1,1 @@
+"""Authorizes what a transaction writes: references, shared names and pod security."""
