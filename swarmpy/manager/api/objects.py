@@ -50,7 +50,7 @@ class Objects:
             return done
 
         if request.dry_run:
-            return ApplyObjectsResponse(changes=decide(Editor(await self._seat.read())))
+            return ApplyObjectsResponse(changes=await self._seat.dry_run(decide))
         changes = await self._seat.write(decide)
         view = self._seat.store.view
         names = [service.name for spec in request.stacks for service in spec.services]
@@ -68,7 +68,7 @@ class Objects:
             return remove(StackChanges(self._seat, tx), request.objects)
 
         if request.dry_run:
-            return DeleteObjectsResponse(changes=decide(Editor(await self._seat.read())))
+            return DeleteObjectsResponse(changes=await self._seat.dry_run(decide))
         return DeleteObjectsResponse(changes=await self._seat.write(decide))
 
 

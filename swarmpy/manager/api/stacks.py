@@ -61,7 +61,7 @@ class Stacks:
             )
 
         if request.dry_run:
-            return decide(Editor(await self._seat.read()))
+            return await self._seat.dry_run(decide)
         answer = await self._seat.write(decide)
         view = self._seat.store.view
         stack = view.stacks.resolve(request.spec.name)
