@@ -18,6 +18,12 @@ def inspect(client: APIClient, container_id: str) -> Json | None:
     return found
 
 
+def image_user(client: APIClient, image: str) -> str:
+    """Return the USER of an image that the engine has; "" if it sets none."""
+    found: Json = client.inspect_image(image)  # type: ignore[no-untyped-call]
+    return str(found["Config"].get("User") or "")
+
+
 def create(client: APIClient, plan: ContainerPlan) -> str | None:
     """Create and connect a container; return its id, or None when its image is not here."""
     try:

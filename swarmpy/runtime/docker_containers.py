@@ -14,6 +14,7 @@ from typing import Any
 from docker import APIClient
 
 from swarmpy.core.pod import SANDBOX, all_containers, is_pod
+from swarmpy.core.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.start_words import why_refused
 from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.pb.objects_pb2 import Task
@@ -250,6 +251,11 @@ class Containers:
         if spec is not None:
             image = await self._images.bring(task.id, spec, task.image_digests, needs.registries)
             use_image(plan, spec, image.reference, image.digest)
+            if task.pod_security == RESTRICTED and spec.run_as_non_root:
+                user = await self._engine.ask(
+                    "inspect an image", lambda c: container_calls.image_user(c, image.reference)
+                )
+                plan.body["User"] = non_root_user(spec, user)
         if await self._create(task, name, plan) is None:
             raise EngineUnavailable(f"image {plan.body['Image']} was here and is gone again")
 

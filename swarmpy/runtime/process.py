@@ -78,6 +78,11 @@ class ProcessRuntime:
     # Life
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
+        if task.pod_security:
+            raise TaskRefused(
+                f"the {task.pod_security} Pod Security Standard forbids running as a host process",
+                remedy="run it on a node with a container engine",
+            )
         for order, (name, alone) in enumerate(alone_of(task)):
             directory = TaskDirectory(self._root / f"{task.id}{name}")
             self._prepare(alone, directory, needs)

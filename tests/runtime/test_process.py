@@ -62,6 +62,14 @@ async def lines(runtime: ProcessRuntime, task_id: str, **options: int) -> list[s
     return [line.data.decode() async for line in runtime.logs(task_id, wanted)]
 
 
+async def test_a_task_under_a_pod_security_standard_is_refused(runtime: ProcessRuntime) -> None:
+    confined = task("true")
+    confined.pod_security = "restricted"
+    with pytest.raises(TaskRefused, match="forbids running as a host process"):
+        await runtime.prepare(confined, NOTHING)
+    assert await runtime.containers() == []
+
+
 async def test_ports_are_told_in_the_environment(runtime: ProcessRuntime) -> None:
     wanted = shell("echo $PORT $PORT_80 $PORT_90 $SWARMPY_ADDRESS; sleep 60")
     wanted.ports.extend([PortConfig(target=80), PortConfig(target=90)])
