@@ -148,8 +148,10 @@ def quantities(resources: Resources) -> dict[str, str]:
 
 def _security(spec: ContainerSpec) -> dict[str, Any]:
     user, _, group = spec.user.partition(":")
-    return given(
-        runAsUser=int(user) if user.isdecimal() else None,
+    confined = "no-new-privileges" in spec.host.security_options
+    return ({"allowPrivilegeEscalation": False} if confined else {}) | given(
+        runAsNonRoot=spec.run_as_non_root,
+        runAsUser=int(user) if user.isdecimal() and not spec.run_as_non_root else None,
         runAsGroup=int(group) if group.isdecimal() else None,
         readOnlyRootFilesystem=spec.read_only,
         capabilities=given(add=list(spec.cap_add), drop=list(spec.cap_drop)),

@@ -101,8 +101,7 @@ def _read_ports(item: Reader) -> list[PortConfig]:
         )
         if not section.has("containerPort"):
             section.fault("containerPort", "is missing", "where the container listens", "write it")
-        if section.has("hostPort"):
-            port.mode = PUBLISH_MODE_HOST
-            port.published = section.integer("hostPort", 1, least=1)
+        if host_port := section.integer("hostPort"):
+            port.mode, port.published = PUBLISH_MODE_HOST, host_port
         ports.append(port)
     return ports

@@ -23,6 +23,7 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
         ipc="host" if pod.boolean("hostIPC") else "",
     )
     user = group = ""
+    non_root = False
     options: dict[str, str] = {}
     for holder in (pod, item):
         section = holder.section("securityContext")
@@ -30,9 +31,8 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
             continue
         user = section.text("runAsUser", user)
         group = section.text("runAsGroup", group)
-        if not user:
-            context.ignore(section, {"runAsNonRoot": "the image's user is not looked at"})
-        elif section.boolean("runAsNonRoot") and user == "0":
+        non_root = section.boolean("runAsNonRoot", default=non_root)
+        if section.boolean("runAsNonRoot") and user == "0":
             section.fault(
                 "runAsNonRoot", "is given, and the user is 0", remedy="remove one of them"
             )
@@ -43,6 +43,7 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
             _read_rights(section, container, host)
         context.ignore(section, IGNORED)
         section.done()
+    container.run_as_non_root = non_root and not user
     if user or group:
         container.user = f"{user or 0}:{group}" if group else user
     host.security_options.extend(
