@@ -37,6 +37,9 @@ async def rewrite(
         InvalidInput: it cannot be changed, or not in this manner.
         Conflict: somebody else has changed it meanwhile.
     """
+    if before["kind"] == "Namespace":
+        await client.apply_objects(load_objects([("Namespace", after)]).asked.request())
+        return
     uid = before["metadata"]["uid"]
     table = next((one for one in FIELD_OF if uid in picture.tables[one]), None)
     is_owned = before["kind"] == "Pod" or (before["kind"] == "Service" and table == "services")
