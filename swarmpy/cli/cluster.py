@@ -11,10 +11,11 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli import render, unlock_key
 from swarmpy.cli.cluster_flags import ClusterFlags
-from swarmpy.cli.flags import with_flags
+from swarmpy.cli.flags import Texts, many, none, with_flags
 from swarmpy.cli.noun import noun
 from swarmpy.cli.options import InspectFlags
 from swarmpy.cli.plain import plain
+from swarmpy.core.pod_security import LEVELS, enforces_pod_security
 from swarmpy.errors import InvalidInput
 
 app = noun("The swarm itself: its id and its settings.")
@@ -51,6 +52,17 @@ class UpdateFlags(ClusterFlags):
     rebalance_moves: Annotated[
         int, typer.Option(min=1, help="So many of them at once, in the whole swarm.")
     ] = 1
+    share_host: Annotated[
+        Texts, many("HOST", "Let every namespace route this host; '*' is routes without a host.")
+    ] = none()
+    unshare_host: Annotated[Texts, many("HOST", "Stop sharing this host.")] = none()
+    default_pod_security: Annotated[
+        str,
+        typer.Option(
+            metavar="|".join(LEVELS),
+            help="Pod Security Standard for accounts, in namespaces without an enforce label.",
+        ),
+    ] = ""
 
 
 @app.command("update")
@@ -61,16 +73,48 @@ def update(flags: UpdateFlags) -> None:
     if flags.rebalance is not None:
         settings.rebalance.automatic = flags.rebalance
         settings.rebalance.moves_at_once = flags.rebalance_moves
+    settings.default_pod_security = flags.default_pod_security
     changes = [field.name for field, _ in settings.ListFields()]
+    if flags.share_host or flags.unshare_host:
+        changes.append("shared_hosts")
     if flags.autolock is None and not changes:
         raise InvalidInput("nothing to change", remedy="swarmpy cluster update --help")
     with SyncClient.connect() as client:
         if changes:
+            shown = plain(settings)
+            if "shared_hosts" in changes:
+                shown["shared_hosts"] = _shared_hosts(client, flags)
+                settings.shared_hosts.extend(shown["shared_hosts"] or [""])
             client.update_cluster(settings)
             for name in changes:
-                render.say(f"✔ {name}: {json.dumps(plain(settings)[name])}")
+                render.say(f"✔ {name}: {json.dumps(shown[name])}")
+        if flags.default_pod_security:
+            _warn_of_old_managers(client)
         if flags.autolock is not None:
             _set_autolock(client, autolock=flags.autolock)
+
+
+def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
+    """Return the hosts that are shared after the update. Raises InvalidInput."""
+    hosts = {*client.cluster().spec.shared_hosts, *map(str.lower, flags.share_host)}
+    if "" in hosts:
+        raise InvalidInput("--share-host: the host is empty", remedy="give a host, or '*'")
+    for host in map(str.lower, flags.unshare_host):
+        if host not in hosts:
+            shared = ", ".join(sorted(hosts)) or "none"
+            raise InvalidInput(
+                f"--unshare-host: {host!r} is not shared", remedy=f"shared hosts: {shared}"
+            )
+    return sorted(hosts.difference(map(str.lower, flags.unshare_host)))
+
+
+def _warn_of_old_managers(client: SyncClient) -> None:
+    for node in client.nodes().nodes:
+        if node.HasField("manager") and not enforces_pod_security(node):
+            render.warn(
+                f"manager {node.description.hostname} runs an older version and enforces no "
+                "Pod Security Standard while it leads; upgrade it"
+            )
 
 
 def _set_autolock(client: SyncClient, *, autolock: bool) -> None:
