@@ -14,6 +14,7 @@ from swarmpy.daemon import systemd
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.data_plane import choose, written_by
 from swarmpy.daemon.overlay import encryption, needs_overlays, why_unable
+from swarmpy.daemon.pod_security_check import pod_security_warnings
 from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.overlay.isolation import isolation_fault
 from swarmpy.errors import SwarmPyError
@@ -56,6 +57,7 @@ def check(settings: Settings) -> list[Finding]:
         _data_plane(settings),
         *_overlays(settings),
         *_node(settings),
+        *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
     ]
 
 
