@@ -29,6 +29,7 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.control_pb2 import ListNodesRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub
+from swarmpy.rpc import call_warnings
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire, leaves_outcome_open
 
 if TYPE_CHECKING:
@@ -125,9 +126,8 @@ class Connection:
             async with self._connected() as link:
                 call = pick(ControlStub(link.channel))
                 with errors_from_the_wire():
-                    return await link.receive(
-                        call(request, timeout=CALL_S, metadata=self._metadata)
-                    )
+                    sent = call(request, timeout=CALL_S, metadata=self._metadata)
+                    return await link.receive(call_warnings.received(sent))
 
         return await self._persist(once, may_pass)
 
@@ -143,9 +143,8 @@ class Connection:
             async with self._connected(verified=True) as link:
                 call = pick(ControlStub(link.channel))
                 with _errors_after_sending():
-                    return await link.receive(
-                        call(request, timeout=CALL_S, metadata=self._metadata)
-                    )
+                    sent = call(request, timeout=CALL_S, metadata=self._metadata)
+                    return await link.receive(call_warnings.received(sent))
 
         return await self._persist(once, nothing_was_written)
 

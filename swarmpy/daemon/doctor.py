@@ -18,6 +18,7 @@ from swarmpy.daemon.conditions import Reason
 from swarmpy.daemon.data_plane import choose, written_by
 from swarmpy.daemon.incompatible_nodes import incompatibilities
 from swarmpy.daemon.overlay import encryption, needs_overlays, why_unable
+from swarmpy.daemon.pod_security_check import pod_security_warnings
 from swarmpy.daemon.readiness import wait_until_ready
 from swarmpy.daemon.renewal import validity_problem
 from swarmpy.daemon.settings import Settings, is_member, load
@@ -64,6 +65,7 @@ def check(settings: Settings) -> list[Finding]:
         _data_plane(settings),
         *_overlays(settings),
         *_node(settings),
+        *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
     ]
 
 
