@@ -188,7 +188,7 @@ async def test_traffic_goes_on_without_the_daemon_and_until_the_next_one_knows_m
         "nft flush map ip swarmpy tasks",
         "nft flush chain ip swarmpy prerouting",
         "ip route del local 10.5.0.99 table local",
-        "iptables -F DOCKER-USER",
+        "iptables -D FORWARD 2",
     ],
 )
 async def test_what_somebody_removes_is_put_back(stage: Machines, removal: str) -> None:

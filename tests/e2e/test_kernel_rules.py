@@ -374,7 +374,7 @@ def test_leaving_takes_every_rule_away(cluster: Cluster) -> None:
     cluster.swarmpy(leaver, "leave", "--state-dir", state_dir)
     assert "swarmpy" not in leaver.exec("nft", "list", "tables")
     assert "proto 83" not in leaver.exec("ip", "route", "show", "table", "local")
-    assert "connmark" not in leaver.exec("iptables", "-S", "DOCKER-USER")
+    assert "connmark" not in leaver.exec("iptables", "-S")
     assert "swarmpy" not in leaver.exec("ip", "link")
     assert "fwmark" not in leaver.exec("ip", "rule")
     assert not Path(state_dir).exists()

@@ -16,6 +16,7 @@ from swarmpy.testing.conformance import data_plane
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
 from tests.dataplane import stages
 from tests.dataplane.stages import NODE, OTHER
+from tests.dataplane.test_firewall import check_user_rules
 from tests.guest import OF_SCTP
 
 
@@ -55,3 +56,13 @@ async def test_ipvs_keeps_every_promise_of_a_data_plane(monkeypatch: pytest.Monk
         assert ":1F90 wrr" not in there
         assert "ipvs" not in there
         assert CHAIN not in there
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("verb", "when"), [("-I", "upgrade"), ("-A", "after")])
+async def test_docker_user_applies_to_ipvs(
+    monkeypatch: pytest.MonkeyPatch, verb: str, when: str
+) -> None:
+    monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
+    async with stages.machines(IpvsRouter) as stage:
+        await check_user_rules(stage, verb, when)

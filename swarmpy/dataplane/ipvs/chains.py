@@ -2,6 +2,9 @@
 
 IPVS looks only after the filter has let packets in, and lets those pass that it knows nothing of:
 they would reach the machine itself. So the filter names what there is.
+
+Requests to IPVS services pass `INPUT` and never `FORWARD`, so the filter also sends those for
+published ports through the administrator's rules in `DOCKER-USER`.
 """
 
 from __future__ import annotations
@@ -23,16 +26,31 @@ def mark_of(address: str) -> int:
     return int(IPv4Address(address))
 
 
-def chains(rules: Rules) -> str:
-    """Return what puts our chains in the place of those that are there, in one step each."""
+def chains(rules: Rules, user_chain: str = "") -> str:
+    """Return what puts our chains in the place of those that are there, in one step each.
+
+    `user_chain` is the administrator's chain for published ports; empty if there is none.
+    """
     marks = [
         f"-s {one.subnet} -d {one.address} -j MARK --set-mark {mark_of(one.address)}"
         for one, tasks in rules.virtual.items()
         if tasks
     ]
     lines = ["*mangle", *_chain(marks), "*filter"]
-    lines += _chain([rule for one in rules.virtual for rule in _let_in(rules, one)])
+    filters = [rule for one in rules.virtual for rule in _let_in(rules, one)]
+    if user_chain:
+        filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
+    lines += _chain(filters)
     return "\n".join(lines) + "\n"
+
+
+def _published(rules: Rules) -> Iterator[str]:
+    """Yield a match for each published port."""
+    for listener in sorted(rules.published):
+        yield f"-p {listener.protocol} --dport {listener.port}"
+    for port in sorted(rules.ports):
+        if port.address in rules.external:
+            yield f"-d {port.address} -p {port.listener.protocol} --dport {port.listener.port}"
 
 
 def _chain(rules: list[str]) -> Iterator[str]:

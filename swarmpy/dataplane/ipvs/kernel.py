@@ -119,7 +119,7 @@ class IpvsKernel:
 
     def _become(self, rules: Rules) -> bool:
         """Return whether anything had to be added."""
-        firewall.restore(chains(rules))
+        firewall.restore(chains(rules, firewall.USER_CHAIN if firewall.has_user_chain() else ""))
         for table, chain in ENTRIES:
             firewall.add(table, chain, "-j", CHAIN, first=True)
         answered, virtual = self._routes.answered(), {one.address for one in rules.virtual}

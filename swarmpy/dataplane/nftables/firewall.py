@@ -1,8 +1,9 @@
 """Lets connections to published ports pass the machine's other firewall rules.
 
 A host with a Docker Engine forwards nothing by default (`FORWARD`, policy DROP), and nobody can
-accept what another table drops. `DOCKER-USER` is where Docker wants others' rules; without
-Docker, ours goes to `FORWARD` itself.
+accept what another table drops. Our ACCEPT rule is in `FORWARD`, directly after the jump to
+`DOCKER-USER`, so all of the administrator's rules in that chain apply first. Without Docker it is
+the first rule.
 """
 
 from __future__ import annotations
@@ -20,26 +21,63 @@ log = structlog.get_logger()
 
 MARKED: Final = f"{PUBLISHED_MARK:#x}/{PUBLISHED_MARK:#x}"
 RULE: Final = ("-m", "connmark", "--mark", MARKED, "-j", "ACCEPT")
-CHAINS: Final = ("DOCKER-USER", "FORWARD")
+FORWARD: Final = "FORWARD"
+USER_CHAIN: Final = "DOCKER-USER"
 TIMEOUT_S: Final = 10.0
+ATTEMPTS: Final = 3
+"""Docker may reorder `FORWARD` between our listing and our change."""
 
 
 def let_through() -> None:
-    """Have the one rule in place. Where there is no iptables, there is nothing to pass."""
+    """Put the ACCEPT rule in its place. Without iptables there is nothing to do.
+
+    Docker inserts rules above it whenever it creates a network, so callers repeat this.
+    """
     if shutil.which("iptables") is None:
         return
-    chain = CHAINS[0] if _iptables("-S", CHAINS[0]) else CHAINS[1]
-    if not _iptables("-C", chain, *RULE) and not _iptables("-I", chain, *RULE):
-        log.warning("firewall_not_opened", chain=chain, rule=" ".join(RULE))
+    for _ in range(ATTEMPTS):
+        listing = _output("iptables", "-S", FORWARD)
+        if listing is None:
+            break
+        commands = placement(listing)
+        if not commands:
+            _delete_all(USER_CHAIN)  # where earlier releases put it
+            return
+        _output("iptables-restore", "--noflush", stdin=commands)
+    log.warning("firewall_not_opened", chain=FORWARD, rule=" ".join(RULE))
+
+
+def placement(listing: str) -> str:
+    """Return iptables-restore input that moves the rule to its place, or "" if it is there.
+
+    `listing` is the output of `iptables -S FORWARD`.
+    """
+    prefix, ours = f"-A {FORWARD} ", " ".join(RULE)
+    rules = [line.removeprefix(prefix) for line in listing.splitlines() if line.startswith(prefix)]
+    others = [rule for rule in rules if rule != ours]
+    jump = f"-j {USER_CHAIN}"
+    index = others.index(jump) + 1 if jump in others else 0
+    if rules == [*others[:index], ours, *others[index:]]:
+        return ""
+    deletions = [f"-D {FORWARD} {ours}"] * (len(rules) - len(others))
+    return "\n".join(["*filter", *deletions, f"-I {FORWARD} {index + 1} {ours}", "COMMIT", ""])
+
+
+def has_user_chain() -> bool:
+    """Return whether Docker's chain for the administrator's rules exists."""
+    return _iptables("-S", USER_CHAIN)
 
 
 def take_away() -> None:
     """Remove the rule from wherever it is."""
-    if shutil.which("iptables") is None:
-        return
-    for chain in CHAINS:
-        while _iptables("-C", chain, *RULE) and _iptables("-D", chain, *RULE):
-            pass
+    if shutil.which("iptables") is not None:
+        _delete_all(USER_CHAIN)
+        _delete_all(FORWARD)
+
+
+def _delete_all(chain: str) -> None:
+    while _iptables("-C", chain, *RULE) and _iptables("-D", chain, *RULE):
+        pass
 
 
 def add(table: str, *rule: str, first: bool = False) -> None:
@@ -67,7 +105,7 @@ def restore(text: str) -> None:
     Raises:
         Unavailable: they were not taken.
     """
-    if not _ran("iptables-restore", "--noflush", said=text):
+    if _output("iptables-restore", "--noflush", stdin=text) is None:
         raise Unavailable("iptables-restore does not take our chains", remedy="install iptables")
 
 
@@ -78,22 +116,22 @@ def remove_chain(table: str, name: str) -> None:
 
 
 def _iptables(*argv: str) -> bool:
-    return _ran("iptables", *argv)
+    return _output("iptables", *argv) is not None
 
 
-def _ran(program: str, *argv: str, said: str = "") -> bool:
-    """Return whether it did what it was asked.
+def _output(program: str, *argv: str, stdin: str = "") -> str | None:
+    """Return the program's output, or None if it failed.
 
     A child is spawned without copying this process (vfork): nothing of gRPC runs in it.
     """
     try:
         done = subprocess.run(
             [program, "-w", "5", *argv],
-            input=said.encode(),
+            input=stdin.encode(),
             capture_output=True,
             timeout=TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired):
-        return False
-    return done.returncode == 0
+        return None
+    return None if done.returncode else done.stdout.decode(errors="replace")

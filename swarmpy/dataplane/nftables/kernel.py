@@ -122,6 +122,7 @@ class Kernel:
         rules = self._true
         if rules is None:
             return False
+        firewall.let_through()  # each time: iptables-legacy changes no nftables generation
         mended = self._mend(rules)
         mended |= self._guards.mend()
         missing = _addresses(rules) - self._routes.answered()
@@ -169,8 +170,7 @@ class Kernel:
         now = self._generation()
         if now == self._right_at and self._fingerprint is not None:
             return False
-        firewall.let_through()
-        now, found = self._generation(), fingerprint(self._netfilter, TABLE)
+        found = fingerprint(self._netfilter, TABLE)
         if now == self._right_at or found == self._fingerprint:
             self._right_at, self._fingerprint = now, found
             return False
