@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import importlib
 import os
 import socket
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -31,6 +32,23 @@ _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
 _COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else None
 _PIDFD_OPEN: Final = 434
 """Calls this young have one number on all of them, and on others."""
+
+NOBODY: Final = 65534
+"""User and group id of processes that have dropped their privileges."""
+_PR_SET_DUMPABLE, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 4, 24, 38
+_CAPABILITY_VERSION_3: Final = 0x20080522
+_CAPABILITY_BITS: Final = 64
+_LAZY_MODULES: Final = (
+    "ast",
+    "concurrent.futures.thread",
+    "encodings.idna",
+    "linecache",
+    "tokenize",
+    "traceback",
+    "unicodedata",
+    "warnings",
+)
+"""What the standard library imports on first use, for name lookups, warnings and tracebacks."""
 
 
 def libc(function: str, *arguments: object) -> int:
@@ -75,3 +93,32 @@ def claim(name: str) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def drop_privileges() -> None:
+    """Become the user nobody, without capabilities and with no_new_privs set.
+
+    Call it while the process has one thread, and after everything has been imported: Python may
+    be installed where only root can read. A process that cannot change its user (it is not root,
+    or its user namespace maps no other user) keeps that user and loses the rest.
+    """
+    for module in _LAZY_MODULES:
+        importlib.import_module(module)
+    for capability in range(_CAPABILITY_BITS):
+        with suppress(OSError):  # unknown to this kernel, or we lack CAP_SETPCAP
+            _prctl(_PR_CAPBSET_DROP, capability)
+    if os.geteuid() == 0:
+        try:
+            os.setgroups([])
+            os.setresgid(NOBODY, NOBODY, NOBODY)
+            os.setresuid(NOBODY, NOBODY, NOBODY)
+        except OSError as error:
+            sys.stderr.write(f"user_not_changed: cannot switch to uid {NOBODY}: {error}\n")
+    # Clears the effective, permitted and inheritable sets, and thereby the ambient set.
+    libc("capset", (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), (ctypes.c_uint32 * 6)())
+    _prctl(_PR_SET_NO_NEW_PRIVS, 1)
+    _prctl(_PR_SET_DUMPABLE, 0)  # other processes of this user must not read keys from our memory
+
+
+def _prctl(option: int, value: int) -> None:
+    libc("prctl", option, *(ctypes.c_ulong(argument) for argument in (value, 0, 0, 0)))

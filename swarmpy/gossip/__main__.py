@@ -9,6 +9,7 @@ import socket
 import sys
 
 from swarmpy.gossip.process import run
+from swarmpy.linux import drop_privileges
 
 
 def main() -> None:
@@ -18,7 +19,7 @@ def main() -> None:
     end = socket.socket(fileno=int(sys.argv[1]))
     end.setblocking(False)
     gc.freeze()  # what was imported stays: looking at it again and again only costs
-    asyncio.run(run(end))
+    asyncio.run(run(end, on_bound=drop_privileges))
 
 
 if __name__ == "__main__":

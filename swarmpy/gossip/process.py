@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 import socket
+from collections.abc import Callable
 from typing import Final, assert_never
 
 from swarmpy.core.gossip.events import Event
@@ -41,8 +42,11 @@ LEAVE_S: Final = 1.0
 PROBES_AT_ONCE: Final = 16
 
 
-async def run(end: socket.socket) -> None:
-    """Serve the daemon at the other end until it closes the socket."""
+async def run(end: socket.socket, on_bound: Callable[[], None] = lambda: None) -> None:
+    """Serve the daemon at the other end until it closes the socket.
+
+    `on_bound` is called once the ports are open, before anything is read from them.
+    """
     reader, writer = await asyncio.open_connection(sock=end)
     try:
         start = (await pipe.read_order(reader)).start
@@ -53,6 +57,7 @@ async def run(end: socket.socket) -> None:
             pipe.put(writer, GossipReport(refusal=refusal))
             await writer.drain()
             return
+        on_bound()
         await process.run(reader)
     except (asyncio.IncompleteReadError, OSError):
         return  # the daemon is gone

@@ -29,6 +29,7 @@ from swarmpy.seams import GossipPicture
 from swarmpy.testing.conformance.neighbours import endpoint
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
+from tests.privileges import assert_unprivileged, forbid_late_imports
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
 SOON_S = 20.0
@@ -91,6 +92,22 @@ def test_it_loads_neither_grpc_nor_the_store_nor_an_engine() -> None:
     loaded = set(done.stdout.split())
     heavy = ("grpc", "docker", "structlog", "swarmpy.store", "swarmpy.seams", "cryptography.x509")
     assert [name for name in heavy if name in loaded] == []
+
+
+async def test_it_gossips_without_privileges(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    forbid_late_imports(monkeypatch, tmp_path)
+    nodes = Nodes(tmp_path)
+    a, b = nodes.node("a"), nodes.node("b")
+    async with running(a, b):
+        a.put_all([endpoint("t1")])
+        await sees(b, lambda seen: len(seen.endpoints) == 1)
+        await b.probe("a")
+        first, second = children()
+        assert_unprivileged(first)
+        assert_unprivileged(second)
+    assert "was imported after" not in capfd.readouterr().err
 
 
 async def test_a_process_that_is_killed_is_replaced_and_told_everything(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import subprocess
 
 import psutil
 
@@ -34,17 +35,22 @@ async def test_nobody_is_refused_while_a_worker_is_replaced() -> None:
         assert (await stage.ingress.report()).table_version == 1
 
 
+def limit_descriptors(worker: psutil.Process, count: int) -> None:
+    """Run as the worker's user: root may lack CAP_SYS_RESOURCE, as in a container."""
+    command = ["prlimit", f"--pid={worker.pid}", f"--nofile={count}:"]
+    subprocess.run(command, user=worker.uids().real, group=worker.gids().real, check=True)
+
+
 async def test_a_worker_without_descriptors_rests_and_goes_on_when_it_has_some() -> None:
     async with asyncio.timeout(20), real() as stage:
         await serving(stage)
         (worker,) = workers()
-        limits = worker.rlimit(psutil.RLIMIT_NOFILE)
-        worker.rlimit(psutil.RLIMIT_NOFILE, (1, limits[1]))
+        limit_descriptors(worker, 1)
         before_s = sum(worker.cpu_times())
         asking = asyncio.create_task(stage.ask("shop.example", "/cart"))
         assert not (await asyncio.wait([asking], timeout=1))[0]
         assert sum(worker.cpu_times()) - before_s < 0.2
-        worker.rlimit(psutil.RLIMIT_NOFILE, limits)
+        limit_descriptors(worker, 1024)
         assert (await asking)[0] == 200
 
 

@@ -24,9 +24,17 @@ _AUTHORIZATION: Final = b"authorization"
 
 @cache
 def _hashes() -> CryptContext:
-    from passlib.context import CryptContext  # noqa: PLC0415  most workers ask for no password
+    from passlib.context import CryptContext  # noqa: PLC0415  slow to import
 
     return CryptContext(["bcrypt", "sha256_crypt", "sha512_crypt", "apr_md5_crypt"])
+
+
+def load_hash_backends() -> None:
+    """Import all that checking a password needs, for a process that cannot import later."""
+    for scheme in _hashes().schemes():
+        handler = _hashes().handler(scheme)
+        if hasattr(handler, "get_backend"):
+            handler.get_backend()
 
 
 class Later(Reply):

@@ -94,7 +94,9 @@ class Tunnel:
             OSError, NetlinkError: it cannot be made here.
         """
         if self._carrier is not None:
-            if way_bytes != self._way_bytes:
+            if not self._way_bytes and self._carrier.is_outdated(self.interface):
+                self._replace(self._carrier, way_bytes)
+            elif way_bytes != self._way_bytes:
                 self._fit(way_bytes)
             return False
         is_new = not namespace.exists(self.netns)
@@ -146,6 +148,8 @@ class Tunnel:
         if namespace.exists(self.netns):
             self._remove_interface()
         namespace.remove(self.netns)
+        for carrier in self._carriers:
+            carrier.clean_up(self.interface)
         self._carrier, self._peers, self._preshared = None, {}, {}
 
     def _remove_interface(self) -> None:
@@ -165,6 +169,15 @@ class Tunnel:
         self._fit(way_bytes)
         self._best.begin(self.interface, self.netns, self._private.private_bytes_raw())
         return self._best
+
+    def _replace(self, old: Carrier, way_bytes: int) -> None:
+        """Start a new carrier with the same key and peers."""
+        peers = old.peers(self.interface, self.netns)
+        preshared = old.preshared_keys(self.interface, self.netns)
+        self._carrier, self._peers, self._preshared = None, {}, {}
+        self._carrier = self._carry(way_bytes)
+        self.set_peers(peers, preshared, keep_others=True)
+        self.try_peers()  # starts handshakes: peers would use their old sessions for 15 s more
 
     def _fit(self, way_bytes: int) -> None:
         """Let packets be as large as leaves one whole when it is sealed."""

@@ -15,12 +15,14 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any, Final, Protocol
 
 from pyroute2 import IPRoute, WireGuard
 
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_fault
+from swarmpy.dataplane.wireguard.control import SOCKETS, UNPRIVILEGED
 
 TUNNEL_PORT: Final = 7949
 """UDP, between all nodes."""
@@ -58,6 +60,15 @@ class Carrier(Protocol):
         """Know a peer; its sessions go on. An empty `preshared` leaves the one that it has."""
 
     def remove(self, interface: str, netns: str, public_key: bytes) -> None: ...
+
+    def is_outdated(self, interface: str) -> bool:
+        """Return whether an earlier release started it, and it has to be replaced."""
+
+    def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
+        """Return each peer's preshared key by its public key."""
+
+    def clean_up(self, interface: str) -> None:
+        """Remove what remains after the interface has been deleted."""
 
 
 class KernelWireGuard:
@@ -108,6 +119,20 @@ class KernelWireGuard:
     def remove(self, interface: str, netns: str, public_key: bytes) -> None:
         peer = {"public_key": base64.b64encode(public_key).decode(), "remove": True}
         self._set(interface, netns, peer=peer)
+
+    def is_outdated(self, interface: str) -> bool:
+        return False
+
+    def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
+        return {
+            base64.b64decode(peer.get_attr("WGPEER_A_PUBLIC_KEY")): base64.b64decode(secret)
+            for message in self._ask(interface, netns)
+            for peer in message.get_attr("WGDEVICE_A_PEERS") or ()
+            if (secret := peer.get_attr("WGPEER_A_PRESHARED_KEY"))
+        }
+
+    def clean_up(self, interface: str) -> None:
+        """The kernel leaves nothing behind."""
 
     def _ask(self, interface: str, netns: str) -> list[Any]:
         with inside(netns), WireGuard() as device:
@@ -172,6 +197,23 @@ class WireGuardProgram:
     def remove(self, interface: str, netns: str, public_key: bytes) -> None:
         _tell(interface, f"public_key={public_key.hex()}", "remove=true")
 
+    def is_outdated(self, interface: str) -> bool:
+        """The first release's program runs as root, and outlives an upgrade of the daemon."""
+        return UNPRIVILEGED not in dict(_ask(interface))
+
+    def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
+        found, key = {}, b""
+        for word, value in _ask(interface):
+            if word == "public_key":
+                key = bytes.fromhex(value)
+            elif word == "preshared_key":
+                found[key] = bytes.fromhex(value)
+        return found
+
+    def clean_up(self, interface: str) -> None:
+        """The program has no right to remove its own socket."""
+        _socket_path(interface).unlink(missing_ok=True)
+
 
 CARRIERS: Final[tuple[Carrier, ...]] = (KernelWireGuard(), WireGuardProgram())
 """The best first."""
@@ -180,6 +222,10 @@ CARRIERS: Final[tuple[Carrier, ...]] = (KernelWireGuard(), WireGuardProgram())
 def best_of(carriers: tuple[Carrier, ...], netns: str | None = None) -> Carrier | None:
     """Return the first that this machine has."""
     return next((one for one in carriers if one.is_here(netns)), None)
+
+
+def _socket_path(interface: str) -> Path:
+    return SOCKETS / f"{interface}.sock"
 
 
 def _tell(interface: str, *lines: str) -> None:
@@ -194,7 +240,7 @@ def _say(interface: str, *lines: str) -> Iterator[tuple[str, str]]:
     """Yield the words of the answer. Raises OSError: there is no program, or it refuses."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(ANSWER_S)
-        connection.connect(f"/run/wireguard/{interface}.sock")
+        connection.connect(str(_socket_path(interface)))
         connection.sendall("".join(f"{line}\n" for line in (*lines, "")).encode())
         answer = b""
         while not answer.endswith(b"\n\n") and len(answer) < ANSWER_MAX_BYTES:

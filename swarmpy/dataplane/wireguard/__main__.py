@@ -1,32 +1,30 @@
 """`python -m swarmpy.dataplane.wireguard NAME ADDRESS PORT`: an interface that is a tunnel.
 
 Returns when the interface is there. What runs on ends when somebody removes the interface, and
-not with whoever started it: traffic goes on while no daemon runs.
+not with whoever started it: traffic goes on while no daemon runs. It drops its privileges before
+it reads a packet, so the daemon has to remove the control socket's file.
 """
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import gc
 import os
 import select
-import signal
 import socket
 import sys
 import time
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final
 
-from swarmpy.dataplane.wireguard.control import serve
+from swarmpy.dataplane.wireguard.control import SOCKETS, serve
+from swarmpy.dataplane.wireguard.handshake import load_backends
 from swarmpy.dataplane.wireguard.peer import Peer
 from swarmpy.dataplane.wireguard.tun import open_tun
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
 from swarmpy.dataplane.wireguard.wire import Wire
+from swarmpy.linux import drop_privileges
 
-SOCKETS: Final = Path("/run/wireguard")
-"""Where `wg` looks for programs like this one."""
 PACKETS_A_TURN: Final = 64
 """Of one direction, before the other one has its turn."""
 PACKET_MAX_BYTES: Final = 1 << 16
@@ -44,12 +42,11 @@ class Program:
         self._wire = _wire(address, port)
         self._tunnel = Tunnel()
         SOCKETS.mkdir(mode=0o700, exist_ok=True)
-        self._path = SOCKETS / f"{name}.sock"
-        self._path.unlink(missing_ok=True)
+        path = SOCKETS / f"{name}.sock"
+        path.unlink(missing_ok=True)
         self._control = socket.socket(socket.AF_UNIX)
-        self._control.bind(str(self._path))
-        self._inode = self._path.stat().st_ino
-        self._path.chmod(0o600)
+        self._control.bind(str(path))
+        path.chmod(0o600)
         self._control.listen()
 
     def run(self) -> None:
@@ -58,30 +55,21 @@ class Program:
         for descriptor in (self._tun, self._wire.fileno(), self._control.fileno()):
             poll.register(descriptor, select.EPOLLIN)
         tick_at = time.monotonic()
-        try:
-            while True:
-                ready = {descriptor for descriptor, _ in poll.poll(TICK_S)}
-                now = time.monotonic()
-                if self._tun in ready:
-                    self._send(now)
-                if self._wire.fileno() in ready:
-                    self._receive(now)
-                if self._control.fileno() in ready and not serve(
-                    self._control.accept()[0], self._tunnel
-                ):
-                    return
-                if now >= tick_at:
-                    tick_at = now + TICK_S
-                    self._tunnel.tick(now)
-                    self._flush(self._tunnel.peers.values())
-        finally:
-            self._forget_path()
-
-    def _forget_path(self) -> None:
-        """Leave it when the next one has it already."""
-        with contextlib.suppress(FileNotFoundError):
-            if self._path.stat().st_ino == self._inode:
-                self._path.unlink()
+        while True:
+            ready = {descriptor for descriptor, _ in poll.poll(TICK_S)}
+            now = time.monotonic()
+            if self._tun in ready:
+                self._send(now)
+            if self._wire.fileno() in ready:
+                self._receive(now)
+            if self._control.fileno() in ready and not serve(
+                self._control.accept()[0], self._tunnel
+            ):
+                return
+            if now >= tick_at:
+                tick_at = now + TICK_S
+                self._tunnel.tick(now)
+                self._flush(self._tunnel.peers.values())
 
     def _send(self, now: float) -> None:
         busy: dict[Peer, None] = {}
@@ -135,6 +123,8 @@ def main() -> int:
     name, address, port = sys.argv[1:]
     try:
         program = Program(name, address, int(port))
+        load_backends()
+        drop_privileges()
     except OSError as error:
         sys.stderr.write(f"{error.strerror or error}\n")
         return 1
@@ -144,7 +134,6 @@ def main() -> int:
     nothing = os.open(os.devnull, os.O_RDWR)
     for standard in range(3):
         os.dup2(nothing, standard)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # and nothing is left of it
     gc.freeze()  # what was imported stays: looking at it again and again only costs
     try:
         program.run()

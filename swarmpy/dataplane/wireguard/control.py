@@ -18,16 +18,20 @@ import errno
 import socket
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Final
 
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
 
+SOCKETS: Final = Path("/run/wireguard")
+"""Where `wg` looks for programs like this one."""
 REQUEST_MAX_BYTES: Final = 1 << 20
 """About 6,000 peers."""
 ANSWER_S: Final = 1.0
 DONE: Final = "errno=0\n\n"
-
-
+UNPRIVILEGED: Final = "unprivileged"
+"""Our own key in the answer to `get`. The program of the first release, which runs as root,
+does not report it."""
 STOP: Final = "set=1\nstop=true\n\n"
 """Our own: ends the program."""
 
@@ -68,6 +72,7 @@ def answer(request: str, tunnel: Tunnel) -> str:
 
 
 def _state(tunnel: Tunnel) -> Iterator[str]:
+    yield f"{UNPRIVILEGED}=true"
     if tunnel.private_key:
         yield f"private_key={tunnel.private_key.hex()}"
     for public, peer in tunnel.peers.items():

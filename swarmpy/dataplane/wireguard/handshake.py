@@ -25,8 +25,6 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 INITIATION, RESPONSE, TRANSPORT = 1, 2, 4
 """Kinds of messages. 3 asks for a cookie, which only a peer that is flooded does."""
-TRANSPORT_GCM: Final = 0x84
-"""Our own, which kernels drop: see session.py."""
 INITIATION_BYTES: Final = 148
 RESPONSE_BYTES: Final = 92
 NO_COOKIE: Final = bytes(16)
@@ -170,6 +168,15 @@ def respond(
     head = struct.pack("<III", RESPONSE, ours, asked.theirs)
     receive, send = talk.end()
     return _signed(head + public + nothing, asked.peer), Keys(ours, asked.theirs, send, receive)
+
+
+def load_backends() -> None:
+    """Run one handshake, so that `cryptography` imports everything it loads on first use."""
+    key = X25519PrivateKey.from_private_bytes(X25519PrivateKey.generate().private_bytes_raw())
+    initiation = Initiation(key, public_of(key), 0, bytes(12), key)
+    asked = read_initiation(key, initiation.message)
+    assert asked is not None
+    initiation.finish(respond(asked, 1, key, NO_SHARED_KEY)[0], NO_SHARED_KEY)
 
 
 def derive(key: bytes, secret: bytes, count: int) -> tuple[bytes, ...]:

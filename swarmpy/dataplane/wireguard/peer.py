@@ -178,7 +178,6 @@ class Peer:
         self._forget(self._previous)
         self._previous, self._current = self._current, session
         self.handshake_at_ns = time.time_ns()
-        self.outbox.append(session.offer())
         while self._waiting:
             self._put(session, self._waiting.popleft())
 

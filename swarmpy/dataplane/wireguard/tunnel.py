@@ -12,7 +12,6 @@ from swarmpy.dataplane.wireguard.handshake import (
     RESPONSE,
     RESPONSE_BYTES,
     TRANSPORT,
-    TRANSPORT_GCM,
     is_meant_for,
     public_of,
     read_initiation,
@@ -85,7 +84,7 @@ class Tunnel:
         if len(datagram) < OVERHEAD_BYTES:
             return None, None
         kind, number = struct.unpack_from("<II", datagram)
-        if kind in (TRANSPORT_GCM, TRANSPORT):
+        if kind == TRANSPORT:
             peer = self._sessions.get(number)
             packet = peer.receive(number, datagram, now) if peer is not None else None
             if peer is None or not packet:

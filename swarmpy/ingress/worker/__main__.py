@@ -9,11 +9,13 @@ import sys
 from functools import cache
 from traceback import format_tb
 
+from swarmpy.core.http.passwords import load_hash_backends
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.control import Control
 from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.router import Router
 from swarmpy.ingress.worker.site import Site
+from swarmpy.linux import drop_privileges
 
 
 def _tell_bug(error: Exception) -> None:
@@ -30,6 +32,8 @@ def _tell_once(text: str) -> None:
 
 def main() -> None:
     """Serve until the daemon closes the socket, or says so and all is done."""
+    load_hash_backends()
+    drop_privileges()  # the daemon opens all listening sockets and passes them in
     loop = Loop(_tell_bug)
     site = Site(seed=int.from_bytes(os.urandom(4)))
     router = Router(loop, site, AccessLog(), prefix=os.urandom(5).hex().encode())

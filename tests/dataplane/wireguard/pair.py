@@ -19,8 +19,8 @@ def packet(sender: str, receiver: str, text: bytes = b"hello") -> bytes:
 
 
 class Pair:
-    def __init__(self, dropped_kind: int | None = None) -> None:
-        self._dropped_kind = dropped_kind
+    def __init__(self) -> None:
+        self.sent_types: set[int] = set()
         self.now = 1000.0
         self.ends = (Tunnel(), Tunnel())
         self.got: tuple[list[bytes], list[bytes]] = ([], [])
@@ -48,7 +48,8 @@ class Pair:
         out = [one for peer in self.ends[number].peers.values() for one in peer.outbox]
         for peer in self.ends[number].peers.values():
             peer.outbox.clear()
-        return [one for one in out if one[0] != self._dropped_kind]
+        self.sent_types.update(one[0] for one in out)
+        return out
 
     def deliver(self, number: int, *datagrams: bytes) -> None:
         """Let datagrams come to one end, and the answers to the other, until all is said."""

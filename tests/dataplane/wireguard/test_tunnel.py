@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.replay import WIDTH
-from swarmpy.dataplane.wireguard.handshake import TRANSPORT_GCM, public_of
+from swarmpy.dataplane.wireguard.handshake import INITIATION, RESPONSE, TRANSPORT, public_of
 from swarmpy.dataplane.wireguard.peer import GIVE_UP_S, REJECT_AFTER_S, REKEY_AFTER_S, WAITING_MAX
 from tests.dataplane.wireguard.pair import ADDRESSES, Pair, packet
 
@@ -178,16 +178,12 @@ def test_a_forged_answer_does_not_spoil_the_true_one() -> None:
     assert pair.got[1] == [b"hello"]
 
 
-def test_two_programs_seal_with_aes_gcm() -> None:
-    pair = opened()
-    assert [pair.say(number)[0][0] for number in (0, 1)] == [TRANSPORT_GCM] * 2
-
-
-def test_who_hears_no_offer_keeps_to_the_cipher_of_wireguard() -> None:
-    pair = Pair(dropped_kind=TRANSPORT_GCM)
+def test_only_standard_message_types_are_sent() -> None:
+    pair = Pair()
     for number in (0, 1, 0):
         pair.talk(number)
-    assert pair.got == ([b"hello"], [b"hello"] * 2)
+        pair.pass_time(REKEY_AFTER_S)
+    assert pair.sent_types == {INITIATION, RESPONSE, TRANSPORT}
 
 
 def test_nothing_is_lost_while_the_two_get_the_next_preshared_key() -> None:

@@ -1,0 +1,59 @@
+"""A worker serves TLS and checks passwords after it has dropped its privileges."""
+
+import asyncio
+import base64
+from dataclasses import replace
+
+import pytest
+from passlib.hash import apr_md5_crypt, bcrypt, sha256_crypt, sha512_crypt
+
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.ingress.http_router import HttpRouter
+from swarmpy.ingress.ports import Port
+from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
+from tests.ingress import rig
+from tests.ingress.backend import backend
+from tests.ingress.papers import certificate, credulous
+from tests.ingress.stages import workers
+from tests.ingress.tasks import free_port
+from tests.privileges import assert_unprivileged, forbid_late_imports
+
+SCHEMES = {
+    "bcrypt": bcrypt.using(rounds=4),
+    "sha256": sha256_crypt.using(rounds=1000),
+    "sha512": sha512_crypt.using(rounds=1000),
+    "apr1": apr_md5_crypt,
+}
+
+
+async def status(port, credentials):
+    reader, writer = await asyncio.open_connection(
+        "127.0.0.1", port, ssl=credulous(), server_hostname="shop.example"
+    )
+    header = b"Authorization: Basic %b\r\n" % base64.b64encode(credentials.encode())
+    writer.write(b"GET / HTTP/1.1\r\nHost: shop.example\r\n%b\r\n" % header)
+    line = await reader.readline()
+    writer.transport.abort()
+    return int(line.split()[1])
+
+
+@pytest.mark.timeout(60)
+async def test_a_worker_needs_no_privileges_and_no_files(monkeypatch, tmp_path, capfd):
+    forbid_late_imports(monkeypatch, tmp_path)
+    users = [f"{name}:{scheme.hash('secret')}" for name, scheme in SCHEMES.items()]
+    port = free_port()
+    router = HttpRouter([Port(port, is_tls=True, host="127.0.0.1")], SystemClock())
+    await router.start()
+    try:
+        with backend() as task:
+            table = rig.table(task.port, filters=[HttpFilter(basic_auth=BasicAuth(users=users))])
+            await router.install(replace(table, certificates=[certificate("shop.example")]))
+            for name in SCHEMES:
+                assert await status(port, f"{name}:secret") == 200
+                assert await status(port, f"{name}:wrong") == 401
+        (worker,) = workers()
+        assert_unprivileged(worker.pid)
+        await router.report()
+    finally:
+        await router.close()
+    assert "was imported after" not in capfd.readouterr().err
