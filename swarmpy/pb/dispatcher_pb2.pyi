@@ -509,6 +509,7 @@ class ServiceEndpoints(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     BALANCER_FIELD_NUMBER: _builtins.int
     EXTERNAL_NAME_FIELD_NUMBER: _builtins.int
+    PLAINTEXT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the service's"""
     name: _builtins.str
@@ -516,6 +517,8 @@ class ServiceEndpoints(_message.Message):
     """its stack's name, without which "web" of "shop_web" would not be known"""
     external_name: _builtins.str
     """of a load balancer: its name means this one, and nothing else"""
+    plaintext: _builtins.bool
+    """no backend is on an encrypted network, so traffic to them needs no encryption"""
     @_builtins.property
     def frontends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Frontend]: ...
     @_builtins.property
@@ -541,10 +544,11 @@ class ServiceEndpoints(_message.Message):
         members: _abc.Iterable[Global___ServiceMember] | None = ...,
         balancer: Global___BalancerOptions | None = ...,
         external_name: _builtins.str = ...,
+        plaintext: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "external_name", b"external_name", "frontends", b"frontends", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "external_name", b"external_name", "frontends", b"frontends", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
