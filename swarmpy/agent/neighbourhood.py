@@ -17,6 +17,7 @@ from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_LEFT,
     GossipEndpoint,
 )
+from swarmpy.pb.objects_pb2 import Task
 from swarmpy.rpc.address import split_address
 from swarmpy.seams import GossipPicture, Neighbours
 from swarmpy.task_group import TaskGroup
@@ -45,6 +46,9 @@ class Neighbourhood:
         self._overlays = overlays
         self._names = names
         self._itself = itself
+        self._task_ports = routes.task_ports
+        if self._task_ports is not None:
+            self._task_ports.on_ready = lambda: self._announce(worker.tasks())
 
     async def run(self) -> None:
         """Tell and hear until cancelled."""
@@ -57,13 +61,23 @@ class Neighbourhood:
             tasks = await self._worker.tasks_changed()
             if self._names is not None:
                 self._names.take(tasks)
-            told = [endpoint for task in tasks if (endpoint := endpoint_of(task)) is not None]
-            self._neighbours.put_all([*self._itself, *told, *self._overlays.told(tasks)])
+            if self._task_ports is not None:
+                self._task_ports.take(tasks)
+            self._announce(tasks)
+
+    def _announce(self, tasks: Collection[Task]) -> None:
+        told = [endpoint for task in tasks if (endpoint := endpoint_of(task)) is not None]
+        if self._task_ports is not None:
+            told += self._task_ports.endpoints(tasks)
+        self._neighbours.put_all([*self._itself, *told, *self._overlays.told(tasks)])
 
     async def _hear(self) -> None:
         async for picture in self._neighbours.watch():
             members = (one.member for one in picture.members.values())
-            self._overlays.share(preshared_keys(self._neighbours.keys, members))
+            preshared = preshared_keys(self._neighbours.keys, members)
+            self._overlays.share(preshared)
+            if self._task_ports is not None:
+                self._task_ports.hear(picture, preshared)
             self._hearing.hear(picture)
 
 

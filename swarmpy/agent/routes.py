@@ -11,6 +11,7 @@ import structlog
 
 from swarmpy.agent.http_routes import HttpRoutes
 from swarmpy.agent.names import Names
+from swarmpy.agent.task_ports import TaskPortRoutes
 from swarmpy.core.corrections import Corrections
 from swarmpy.core.dual_stack import DualStack
 from swarmpy.core.links import CLIENTS, tried
@@ -62,6 +63,8 @@ class Routes:
         """Of what is installed."""
         self._data_plane = data_plane
         self._names = names
+        self.task_ports: TaskPortRoutes | None = None
+        """Set by the agent before `run`."""
         self.http = http or HttpRoutes(None, node_id)
         self._tables = RoutingTables()
         self._changed = asyncio.Event()
@@ -134,6 +137,8 @@ class Routes:
             here = Here(self._node_id, dict(self._networks), self._makes_overlays)
             if self._names is not None:
                 self._names.follow(balancers, self.corrections.hosts)
+            if self.task_ports is not None:
+                await self.task_ports.follow(balancers)  # before anything connects to them
             self.http.follow(balancers.values(), index)
             both = DualStack.of(self._networks.values())
             guards = tuple(both.guarded(self.guards[key]) for key in sorted(self.guards))

@@ -42,7 +42,7 @@ SUPPORTED: Final[Supported] = {
     RAFT: VersionRange(1, 1),
     DISPATCHER: VersionRange(1, 2),
     GOSSIP: VersionRange(1, 1),
-    TUNNEL: VersionRange(1, 1),
+    TUNNEL: VersionRange(1, 2),
 }
 
 

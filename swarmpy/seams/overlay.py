@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.task_ports import TaskPorts
 from swarmpy.pb.objects_pb2 import NodeSubnet
 
 
@@ -58,4 +59,16 @@ class Overlay(Protocol):
 
         Returns: network id -> its bridge, or why there is none and what to do. A network that is
         left out is a bridge of the engine's own, which all nodes of that engine share.
+        """
+
+    async def claim_task_ports(self, address: str) -> bool:
+        """Return whether this node, which advertises `address`, can tunnel and close task ports.
+
+        If so, `install` keeps what an earlier daemon installed for them; otherwise it removes it.
+        """
+
+    async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
+        """Install this state after a successful claim. With `repair`, undo what others changed.
+
+        Returns: why it failed; empty on success.
         """

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.task_ports import TaskPorts
 from swarmpy.pb.objects_pb2 import NodeSubnet
 from swarmpy.seams import Bridge
 
@@ -25,6 +26,10 @@ class FakeOverlay:
         """Network id -> why it cannot be made. Tests fill it."""
         self.deaf: set[str] = set()
         """Data addresses of nodes that nothing encrypted gets to. Tests fill it."""
+        self.tunnels_task_ports = False
+        """Tests set it."""
+        self.task_ports: TaskPorts | None = None
+        """As installed last."""
 
     @property
     def unable(self) -> str:
@@ -65,3 +70,10 @@ class FakeOverlay:
             for one in networks
             if one.network_id in self.refused
         }
+
+    async def claim_task_ports(self, address: str) -> bool:
+        return self.tunnels_task_ports
+
+    async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
+        self.task_ports = ports
+        return ""

@@ -11,12 +11,13 @@ from swarmpy.core.protocol import SCTP, TCP, UDP
 from swarmpy.core.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.chains import CHAIN
-from swarmpy.dataplane.ipvs.kernel import check_ipvs
+from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.testing.conformance import data_plane
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
 from tests.dataplane import stages
 from tests.dataplane.stages import NODE, OTHER
 from tests.dataplane.test_firewall import check_user_rules
+from tests.dataplane.test_task_ports import check_published_port, two_nodes
 from tests.guest import OF_SCTP
 
 
@@ -66,3 +67,9 @@ async def test_docker_user_applies_to_ipvs(
     monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
     async with stages.machines(IpvsRouter) as stage:
         await check_user_rules(stage, verb, when)
+
+
+@pytest.mark.timeout(600)
+def test_ipvs_reaches_remote_tasks_through_the_encrypted_tunnel() -> None:
+    with two_nodes() as ends:
+        check_published_port(ends, IpvsKernel)

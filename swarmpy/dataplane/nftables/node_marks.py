@@ -16,9 +16,9 @@ from swarmpy.dataplane.nftables.commands import elements
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, PUBLISHED_MARK
 
 
-def mark_of(node: str) -> int:
-    """Return the mark of a node, by its address."""
-    return NODE_MARK | int(IPv4Address(node)) & NODE_BITS
+def mark_of(node: str, tunnel_mark: int = NODE_MARK) -> int:
+    """Return the mark of a node, by its address, on the tunnel that has this mark bit."""
+    return tunnel_mark | int(IPv4Address(node)) & NODE_BITS
 
 
 def others(nodes: Collection[str], own: str) -> frozenset[str]:

@@ -6,6 +6,7 @@ client ◀─ the node that was asked ◀══ VXLAN ══ the task's node ◀
 ```
 
 To each other node leads a table of routes of its own, for packets with its mark (`node_marks.py`).
+The tunnels for task ports (`overlay/task_ports.py`) are built the same way.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import socket
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from pyroute2 import IPRoute
@@ -26,25 +28,51 @@ from swarmpy.dataplane.nftables.routes import mtu_of, refusals, set_sysctl
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
 from swarmpy.dataplane.overlay.difference import OVERHEAD_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
+from swarmpy.dataplane.overlay.namespace import inside, place_of
 
-VXLAN_ID: Final = 4096
-"""Those of networks come after it."""
 END: Final = "169.254.83.83"
 """The tunnel's, on every node: the kernel trusts no interface without an address."""
 MTU_BYTES: Final = 1500
 """Where no interface says another one."""
-SPARING, LEADING, BEYOND = 8300, 8301, 8302
-"""Priorities of rules: packets without a mark of ours go from the first straight to the last."""
 INVERTED: Final = 0x2
 """FIB_RULE_INVERT of linux/fib_rules.h."""
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """One VXLAN device between nodes, and the routing rules that lead into it."""
+
+    interface: str
+    vxlan_id: int
+    """Those of networks begin at 4097."""
+    mark: int
+    """The bit that is set in the marks of its packets."""
+    priority: int
+    """The first of three rule priorities. Packets without `mark` jump from the first to the last;
+    the rules for nodes are in between."""
+
+
+CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 8300)
 
 
 class Ways:
     """Used by one thread. Every method may raise Unavailable."""
 
-    def __init__(self, address: str) -> None:
-        """`address` is what other nodes know this one by."""
+    def __init__(
+        self,
+        address: str,
+        device: Device = CLIENTS,
+        underlay: str | None = None,
+        underlay_overhead_bytes: int = 0,
+    ) -> None:
+        """`address` is where other nodes send frames. `underlay` is the network namespace that
+        frames leave from, if it is not this thread's.
+        """
         self._address = address
+        self._device = device
+        self._underlay = underlay
+        self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
+        self._sparing, self._leading, self._beyond = range(device.priority, device.priority + 3)
         self._netlink = IPRoute()
 
     def close(self) -> None:
@@ -58,20 +86,25 @@ class Ways:
         if index := self._tunnel():
             return index
         self.remove()
+        name = self._device.interface
         with refusals():
-            self._netlink.link(
-                "add",
-                ifname=TUNNEL,
-                kind="vxlan",
-                address=mac_of(self._address),
-                mtu=(mtu_of(self._netlink, self._address) or MTU_BYTES) - OVERHEAD_BYTES,
-                vxlan_id=VXLAN_ID,
-                vxlan_port=VXLAN_PORT,
-                vxlan_local=self._address,
-                vxlan_learning=False,
-            )
-            set_sysctl(f"ipv6/conf/{TUNNEL}/disable_ipv6", "1")
-            set_sysctl(f"ipv4/conf/{TUNNEL}/rp_filter", "2")
+            mtu_bytes = (mtu_of(self._netlink, self._address) or MTU_BYTES) - self._overhead_bytes
+            # A VXLAN device sends and receives in the namespace where it was created.
+            with place_of(None).open() as here, inside(self._underlay), IPRoute() as netlink:
+                netlink.link(
+                    "add",
+                    ifname=name,
+                    kind="vxlan",
+                    address=mac_of(self._address),
+                    mtu=mtu_bytes,
+                    vxlan_id=self._device.vxlan_id,
+                    vxlan_port=VXLAN_PORT,
+                    vxlan_local=self._address,
+                    vxlan_learning=False,
+                    **({"net_ns_fd": here.fileno()} if self._underlay else {}),
+                )
+            set_sysctl(f"ipv6/conf/{name}/disable_ipv6", "1")
+            set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
             index = self._tunnel()
             self._netlink.addr(
                 "add", index=index, address=END, prefixlen=32, scope=rt_scope["link"]
@@ -79,19 +112,25 @@ class Ways:
             self._netlink.link("set", index=index, state="up")
         return index
 
-    def lead_to(self, nodes: Collection[str]) -> None:
-        """Have a way to exactly these, whatever others removed.
+    def lead_to(
+        self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
+    ) -> None:
+        """Have a way to exactly these, whatever others removed. Frames for a node go to its entry
+        in `data_addresses`, by default to its own address.
 
         Without any there are no rules: the first one makes each packet's way longer to find.
         """
         index = self.open()
+        ends = {node: (data_addresses or {}).get(node, node) for node in nodes}
         with refusals():
             there = self._reached(index)
-            for node in there - set(nodes):
-                self._forget(index, node)
-            for node in set(nodes) - there:
-                self._forget(index, node)  # half of it may be there
-                self._lead_to(index, node)
+            for node in there.keys() - ends.keys():
+                self._forget(index, node, there[node])
+            for node, end in ends.items():
+                if there.get(node) != mac_of(end):
+                    # Half of it may be there.
+                    self._forget(index, node, there.get(node, mac_of(end)))
+                    self._lead_to(index, node, end)
             if nodes:
                 self._spare_others()
             else:
@@ -106,22 +145,22 @@ class Ways:
 
     def _tunnel(self) -> int:
         """Return the number of its interface; 0 without."""
-        return next(iter(self._netlink.link_lookup(ifname=TUNNEL)), 0)
+        return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
 
     def _spare_others(self) -> None:
         """Let packets without a mark of ours pass the rules at once."""
         there = self._priorities()
-        if BEYOND not in there:
-            self._netlink.rule("add", priority=BEYOND, action="FR_ACT_NOP")
-        if SPARING not in there:
+        if self._beyond not in there:
+            self._netlink.rule("add", priority=self._beyond, action="FR_ACT_NOP")
+        if self._sparing not in there:
             self._netlink.rule(
                 "add",
-                priority=SPARING,
+                priority=self._sparing,
                 action="FR_ACT_GOTO",
-                goto=BEYOND,
+                goto=self._beyond,
                 flags=INVERTED,
-                fwmark=NODE_MARK,
-                fwmask=NODE_MARK,
+                fwmark=self._device.mark,
+                fwmask=self._device.mark,
             )
 
     def _remove_rules(self) -> None:
@@ -132,46 +171,52 @@ class Ways:
         """Return those of our rules that are there."""
         rules = self._netlink.get_rules(family=socket.AF_INET)
         held = [rule.get_attr("FRA_PRIORITY") for rule in rules]
-        return [priority for priority in held if priority in {SPARING, LEADING, BEYOND}]
+        return [one for one in held if one in {self._sparing, self._leading, self._beyond}]
 
-    def _reached(self, index: int) -> set[str]:
+    def _reached(self, index: int) -> dict[str, str]:
+        """Return the MAC address of each node that has a route."""
         marks = {
             rule.get_attr("FRA_FWMARK")
             for rule in self._netlink.get_rules(family=socket.AF_INET)
-            if rule.get_attr("FRA_PRIORITY") == LEADING
+            if rule.get_attr("FRA_PRIORITY") == self._leading
         }
-        neighbours = self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
-        known = {str(one.get_attr("NDA_DST")) for one in neighbours if one["state"] & NUD_PERMANENT}
-        return {node for node in known if mark_of(node) in marks}
+        known = {
+            str(one.get_attr("NDA_DST")): str(one.get_attr("NDA_LLADDR"))
+            for one in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
+            if one["state"] & NUD_PERMANENT
+        }
+        return {node: mac for node, mac in known.items() if self._mark_of(node) in marks}
 
-    def _lead_to(self, index: int, node: str) -> None:
-        mac, mark = mac_of(node), mark_of(node)
+    def _lead_to(self, index: int, node: str, end: str) -> None:
+        mac, mark = mac_of(end), self._mark_of(node)
         fixed = NUD_PERMANENT | NUD_NOARP
         self._netlink.fdb(
-            "replace", ifindex=index, lladdr=mac, dst=node, flags=NTF_SELF, state=fixed
+            "replace", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF, state=fixed
         )
         self._netlink.neigh("replace", ifindex=index, dst=node, lladdr=mac, state=NUD_PERMANENT)
         self._netlink.route(
             "replace", dst="0.0.0.0/0", gateway=node, oif=index, table=mark, flags=["onlink"]
         )
-        self._netlink.rule("add", **_leading(mark))
+        self._netlink.rule("add", **self._rule(mark))
 
-    def _forget(self, index: int, node: str) -> None:
-        mac, mark = mac_of(node), mark_of(node)
+    def _forget(self, index: int, node: str, mac: str) -> None:
+        mark = self._mark_of(node)
+        end = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
         with contextlib.suppress(NetlinkError):
-            self._netlink.rule("del", **_leading(mark))
+            self._netlink.rule("del", **self._rule(mark))
         with contextlib.suppress(NetlinkError):
             self._netlink.neigh("del", ifindex=index, dst=node)
         with contextlib.suppress(NetlinkError):
-            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=node, flags=NTF_SELF)
+            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF)
         self._netlink.flush_routes(table=mark)
 
+    def _mark_of(self, node: str) -> int:
+        return mark_of(node, self._device.mark)
 
-def _leading(mark: int) -> Mapping[str, int]:
-    """Return the rule for a node: the kernel removes one that is described as it was added."""
-    return {
-        "priority": LEADING, "table": mark, "fwmark": mark, "fwmask": NODE_MARK | NODE_BITS,
-    }  # fmt: skip
+    def _rule(self, mark: int) -> Mapping[str, int]:
+        """Return the rule for a node: the kernel removes one that is described as it was added."""
+        mask = self._device.mark | NODE_BITS
+        return {"priority": self._leading, "table": mark, "fwmark": mark, "fwmask": mask}
 
 
 def try_nodes(nodes: Collection[str]) -> dict[str, float | None]:

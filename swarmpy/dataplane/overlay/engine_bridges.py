@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 
 from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.pb.objects_pb2 import NodeSubnet
 from swarmpy.seams import Bridge
@@ -42,3 +43,9 @@ class EngineBridges:
         self, networks: Collection[OverlayNetwork], *, keep_others: bool = False
     ) -> Mapping[str, Bridge | str]:
         return {}
+
+    async def claim_task_ports(self, address: str) -> bool:
+        return False
+
+    async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
+        return "this node has no tunnels"

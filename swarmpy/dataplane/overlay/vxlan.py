@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import threading
 from collections.abc import Collection, Mapping
@@ -15,6 +16,7 @@ from swarmpy.core.changes import without
 from swarmpy.core.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.lan import ANOTHER_SUBNET
 from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.difference import (
     OVERHEAD_BYTES,
     AddPeer,
@@ -34,7 +36,9 @@ from swarmpy.dataplane.overlay.difference import (
 from swarmpy.dataplane.overlay.isolation import Isolation
 from swarmpy.dataplane.overlay.kernel import Kernel
 from swarmpy.dataplane.overlay.lan import read_subnets
+from swarmpy.dataplane.overlay.task_ports import ENCRYPTED, PLAIN, TaskPortTunnels
 from swarmpy.dataplane.overlay.tunnel import Tunnel, overhead_bytes
+from swarmpy.errors import Unavailable
 from swarmpy.pb.objects_pb2 import NodeSubnet
 from swarmpy.seams import Bridge, Clock
 
@@ -75,6 +79,13 @@ class VxlanOverlay:
         self._true: dict[int, Wanted] = {}
         """What was made true since."""
         self._seen_at = float("-inf")
+        self._port_tunnels: TaskPortTunnels | None = None
+        """Set once this node has claimed them."""
+        self._task_ports: TaskPorts | None = None
+        """None until they are known: what an earlier daemon installed stays so long."""
+        self._encrypted: Collection[OverlayNetwork] = ()
+        self._keeps_others = True
+        """Both as in the last `install`. Overlays and task ports share the WireGuard tunnel."""
 
     @property
     def unable(self) -> str:
@@ -118,7 +129,68 @@ class VxlanOverlay:
             log.warning("tunnel_not_tried", error=str(error))
             return {}
 
+    async def claim_task_ports(self, address: str) -> bool:
+        fault = await asyncio.to_thread(self._claim_task_ports, address)
+        if fault:
+            log.warning("task_ports_stay_open", why=fault)
+        return not fault
+
+    async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
+        try:
+            return await asyncio.to_thread(self._install_task_ports, ports, repair=repair)
+        except (NetlinkError, OSError, Unavailable) as error:
+            return str(error)
+
     # In a thread
+
+    def _claim_task_ports(self, address: str) -> str:
+        """Return why this node cannot tunnel task ports, or "" if it can."""
+        if ":" in address or ":" in self._local:
+            return "the tunnels for task ports need IPv4 node addresses"
+        if not self.tunnel.words:
+            return "the kernel has neither WireGuard nor /dev/net/tun"
+        try:
+            with contextlib.ExitStack() as stack:
+                tunnels = TaskPortTunnels(address, self._local, self.tunnel.netns, self._netns)
+                stack.callback(tunnels.close)
+                tunnels.check()
+                stack.pop_all()
+        except (OSError, Unavailable) as error:
+            is_taken = isinstance(error, OSError) and error.errno == errno.EADDRINUSE
+            return "another node on this machine has the tunnels" if is_taken else str(error)
+        self._port_tunnels = tunnels
+        return ""
+
+    def _install_task_ports(self, ports: TaskPorts, *, repair: bool) -> str:
+        tunnels = self._port_tunnels
+        assert tunnels is not None, "task ports are claimed first"
+        with self._turn:
+            before, self._task_ports = self._task_ports, ports
+            is_same = before is not None and _tunnel_state(before) == _tunnel_state(ports)
+            tunnels.write_rules(ports, repair=repair)  # first: new ports are open until then
+            if is_same and not (repair and ports.has_tunnels):
+                return ""
+            if not ports.has_tunnels:
+                tunnels.remove_devices(PLAIN, ENCRYPTED)
+            return self._bring_port_tunnels(tunnels, ports)
+
+    def _bring_port_tunnels(self, tunnels: TaskPortTunnels, ports: TaskPorts) -> str:
+        with self._kernel() as kernel:
+            way = kernel.mtu_of(self._local)
+            if way is None:
+                return self._no_address()
+            self.tunnel.look()
+            fault = self._bring_tunnel(kernel, way)
+        if ports.has_tunnels and not fault:
+            tunnels.route(ports)
+        return fault
+
+    def _remove_unclaimed_port_tunnels(self) -> None:
+        """Remove what an earlier daemon left, unless another node of this machine has it now."""
+        with contextlib.suppress(OSError, Unavailable):
+            tunnels = TaskPortTunnels(self._local, self._local, self.tunnel.netns, self._netns)
+            with contextlib.closing(tunnels):
+                tunnels.remove()
 
     def _look(self) -> tuple[dict[int, Installed], Mapping[str, bytes]]:
         with self._turn, self._kernel() as kernel:
@@ -140,7 +212,11 @@ class VxlanOverlay:
             wanted = [self._wanted(one, way) for one in networks]
             if not keep_others:
                 self._remove_others(kernel, wanted)
-            fault = self._bring_tunnel(kernel, networks, way, keep_others=keep_others)
+            if self._port_tunnels is None and self._keeps_others and not keep_others:
+                self._remove_unclaimed_port_tunnels()
+            self._encrypted = [one for one in networks if one.is_encrypted]
+            self._keeps_others = keep_others
+            fault = self._bring_tunnel(kernel, way)
             made = {
                 one.network_id: (one.is_encrypted and fault) or self._install_one(kernel, one, way)
                 for one in wanted
@@ -149,27 +225,25 @@ class VxlanOverlay:
             self._isolation.keep(bridges_of(self._seen.values()), look=is_due)
             return made
 
-    def _bring_tunnel(
-        self,
-        kernel: Kernel,
-        networks: Collection[OverlayNetwork],
-        way_bytes: int,
-        *,
-        keep_others: bool,
-    ) -> str:
-        """Let encrypted networks have their tunnel, and nobody else. Returns why there is none."""
-        encrypted = [one for one in networks if one.is_encrypted]
-        if not encrypted:
+    def _bring_tunnel(self, kernel: Kernel, way_bytes: int) -> str:
+        """Have the tunnel while encrypted networks or task ports need it. Returns why not."""
+        encrypted, ports = self._encrypted, self._task_ports or TaskPorts()
+        awaits_ports = self._port_tunnels is not None and self._task_ports is None
+        keep_others = self._keeps_others or awaits_ports
+        if not encrypted and not ports.has_tunnels:
             if self.tunnel.is_there and not keep_others:
                 self.tunnel.remove()
             return ""
         keys = {node: key for one in encrypted for node, key in one.keys.items()}
         preshared = {key: secret for one in encrypted for key, secret in one.preshared.items()}
+        if ports.has_tunnels:
+            keys |= {peer.data_address: peer.key for peer in ports.peers}
+            preshared |= ports.preshared
         try:
             if self.tunnel.make(way_bytes):
                 self._remove_encrypted(kernel)
             self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
-        except (OSError, NetlinkError) as error:
+        except (OSError, NetlinkError, Unavailable) as error:
             return (
                 f"it is encrypted, and this node cannot do that: {error}; modprobe wireguard, "
                 "or modprobe tun; or make the network with --opt encrypted=false"
@@ -178,6 +252,9 @@ class VxlanOverlay:
 
     def _remove_encrypted(self, kernel: Kernel) -> None:
         """Remove what leads into a tunnel that there is no more."""
+        if self._port_tunnels is not None:
+            self._port_tunnels.remove_devices(ENCRYPTED)
+        self._seen = kernel.installed()
         for one in self._seen.values():
             if one.vxlan is not None and one.vxlan.vxlan[-1]:
                 kernel.do(RemoveLink(one.vxlan.name))
@@ -260,6 +337,11 @@ class VxlanOverlay:
             f"no interface of this machine has its data address {self._local}; "
             "join again with --data-path-addr"
         )
+
+
+def _tunnel_state(ports: TaskPorts) -> object:
+    """Return the part of task ports that devices, routes and keys depend on."""
+    return ports.has_tunnels, ports.peers, ports.preshared
 
 
 def _in_words(error: NetlinkError | OSError, wanted: Wanted) -> str:

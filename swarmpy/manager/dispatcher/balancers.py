@@ -15,6 +15,7 @@ from swarmpy.core.labels import label_texts
 from swarmpy.core.node_life import is_down
 from swarmpy.core.service_endpoints import is_told_everywhere, service_endpoints
 from swarmpy.core.task_life import is_running
+from swarmpy.core.task_ports import any_encrypted
 from swarmpy.manager.dispatcher.guards import Guards
 from swarmpy.manager.selected import selected
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
@@ -118,13 +119,18 @@ def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoi
     stack = view.stacks.find(row.stack_id) if row.stack_id else None
     name = "" if stack is None else stack.name
     if isinstance(row, LoadBalancer):
-        asked = [task for task in selected(view, row) if is_asked(row.spec, task)]
-        balancer = balancer_endpoints(row, asked, nodes, find_network, name)
+        tasks = [task for task in selected(view, row) if is_asked(row.spec, task)]
+        balancer = balancer_endpoints(row, tasks, nodes, find_network, name)
     elif row.spec.task.networks or is_told_everywhere(row):
-        tasks = view.tasks.by("service_id", row_id)
+        tasks = list(view.tasks.by("service_id", row_id))
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
     else:
         return None
+    if balancer.frontends:
+        # A service's own networks count too: nodes may learn of its new tasks by gossip first.
+        used = {held.network_id for task in tasks for held in task.addresses}
+        used.update(one.network_id for one in balancer.networks)
+        balancer.plaintext = not any_encrypted(map(view.networks.find, used))
     return balancer if balancer.frontends or balancer.networks else None
 
 

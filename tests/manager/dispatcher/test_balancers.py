@@ -75,6 +75,21 @@ def test_a_node_hears_of_mesh_ports_and_of_who_is_on_its_networks() -> None:
     assert concerned == Concerned(everybody=True, networks={"id-back", "id-front"})
 
 
+def test_a_service_is_plaintext_only_if_no_task_is_on_an_encrypted_network() -> None:
+    def is_plaintext() -> bool:
+        (balancer,) = followed(view)[0].told_on([])
+        return balancer.plaintext
+
+    view = small_view()
+    assert not is_plaintext()
+    plain = network("front")
+    plain.spec.encrypted = False
+    view.networks.put(plain.id, plain)
+    assert is_plaintext()
+    view.tasks.put("old", task("old", service("web"), "n1", "back"))
+    assert not is_plaintext()
+
+
 def test_a_balancer_says_how_a_service_is_reached_and_called() -> None:
     view = view_of_a_stack()
     (balancer,) = followed(view)[0].told_on(["id-back"])

@@ -1,0 +1,190 @@
+"""The nftables table that closes task ports and steers traffic for them into the tunnels. Pure.
+
+```
+new connection to another node's task port ─▶ ct mark: plain or encrypted ─▶ packet mark ─▶ tunnel
+new connection from a tunnel ─▶ ct mark: the sending node ─▶ replies return through that tunnel
+new connection to a private port from anywhere else ─▶ dropped
+```
+
+The rules see packets after the data plane has chosen a backend, so they work for every data plane
+and for the ingress. The choice is stored in the connection: open connections keep their path.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import IPv4Address
+from typing import Final, TypeAlias
+
+from swarmpy.core.overlay import mac_of
+from swarmpy.core.task_ports import Peer, TaskPorts
+from swarmpy.dataplane.nftables.node_marks import mark_of, others
+from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, SRCNAT, TRANSLATED, TUNNEL
+
+TABLE: Final = "ip swarmpy-task-ports"
+REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
+PLAIN_INTERFACE, ENCRYPTED_INTERFACE = "swarmpy-plain", "swarmpy-secure"
+PLAIN_MARK, ENCRYPTED_MARK = 0x02000000, 0x04000000
+"""Bits of the conntrack mark and the packet mark that select a tunnel."""
+INBOUND_MARK: Final = 0x08000000
+"""Bit of the conntrack mark of connections that arrived through a tunnel."""
+
+Elements: TypeAlias = Mapping[str, frozenset[str]]
+"""The contents of the table's sets and maps, by name."""
+
+_PORT, _ADDRESS_PORT = "inet_proto . inet_service", "ipv4_addr . inet_proto . inet_service"
+SETS: Final = {
+    "set private": _PORT,
+    "set encrypted_only": _PORT,
+    "set containers": _ADDRESS_PORT,
+    "set direct": "ipv4_addr",
+    "set direct_macs": "ether_addr",
+    "set remote_plain": _ADDRESS_PORT,
+    "set remote_encrypted": _ADDRESS_PORT,
+    "map from_plain": "ether_addr : mark",
+    "map from_encrypted": "ether_addr : mark",
+    "map to_plain": "ipv4_addr : mark",
+    "map to_encrypted": "ipv4_addr : mark",
+}
+
+
+def routable_peers(ports: TaskPorts, address: str) -> list[Peer]:
+    """Return the peers that have a packet mark of their own. The others connect directly."""
+    hosts = others({address, *(peer.host for peer in ports.peers)}, address)
+    return sorted(peer for peer in ports.peers if peer.host in hosts)
+
+
+def elements_of(ports: TaskPorts, address: str) -> Elements:
+    """Return the contents of the table of the node with this advertised address."""
+    peers = routable_peers(ports, address)
+    unroutable = {peer.host for peer in ports.peers.difference(peers)}
+    direct = {host for host in ports.direct | unroutable if _is_ipv4(host)}
+    ready = {peer.host for peer in peers if peer.is_ready}
+    private = [one for one in ports.local if one.is_private]
+    remote: dict[bool, list[str]] = {False: [], True: []}
+    for (host, protocol, port), must_encrypt in ports.remote.items():
+        if host in ready:
+            remote[must_encrypt].append(f"{host} . {protocol} . {port}")
+    found = {
+        "private": [f"{one.protocol} . {one.port}" for one in private],
+        "encrypted_only": [f"{one.protocol} . {one.port}" for one in private if one.is_encrypted],
+        "containers": [
+            f"{held} . {one.protocol} . {one.target}" for one in private for held in one.addresses
+        ],
+        "direct": direct,
+        "direct_macs": map(mac_of, direct),
+        "remote_plain": remote[False],
+        "remote_encrypted": remote[True],
+    }
+    senders = {mac_of(peer.data_address): peer.host for peer in peers}
+    for name, bit in (("plain", PLAIN_MARK), ("encrypted", ENCRYPTED_MARK)):
+        found[f"to_{name}"] = [f"{peer.host} : {mark_of(peer.host, bit)}" for peer in peers]
+        found[f"from_{name}"] = [
+            f"{mac} : {mark_of(host, bit) | INBOUND_MARK}" for mac, host in senders.items()
+        ]
+    return {name: frozenset(each) for name, each in found.items()}
+
+
+def whole(elements: Elements, address: str) -> str:
+    """Return the commands that replace the table."""
+    lines = [f"add table {TABLE}"]
+    for name, kind in SETS.items():
+        lines.append(f"add {name.replace(' ', f' {TABLE} ')} {{ type {kind}; }}")
+    for name, (hook, rules) in _chains(address).items():
+        lines.append(f"add chain {TABLE} {name}" + (f" {{ type {hook}; }}" if hook else ""))
+        lines += [f"add rule {TABLE} {name} {rule}" for rule in rules]
+    return REMOVAL + "".join(f"{line}\n" for line in lines) + changes({}, elements)
+
+
+def changes(old: Elements, new: Elements) -> str:
+    """Return the commands that turn the old contents into the new; "" if they are equal."""
+    return "".join(_changes(old, new))
+
+
+def _changes(old: Elements, new: Elements) -> Iterator[str]:
+    for name, wanted in new.items():
+        there = old.get(name, frozenset())
+        for verb, each in (("delete", there - wanted), ("add", wanted - there)):
+            if each:
+                yield f"{verb} element {TABLE} {name} {{ {', '.join(sorted(each))} }}\n"
+
+
+def _chains(address: str) -> Mapping[str, tuple[str, Sequence[str]]]:
+    """Return (hook, rules) by name. A chain comes before those that jump to it."""
+    tunnels = f'{{ "{PLAIN_INTERFACE}", "{ENCRYPTED_INTERFACE}" }}'
+    port = "meta l4proto . th dport"
+    either = PLAIN_MARK | ENCRYPTED_MARK
+    unrelated = f"ct state != new ct mark & {either} == 0 accept"  # nearly all packets
+    return {
+        "arriving": (
+            "filter hook prerouting priority -150",
+            [
+                "ct state != new accept",
+                'iifname "lo" accept',
+                f"iifname {tunnels} ip daddr != {address} drop",
+                f'iifname "{PLAIN_INTERFACE}" {port} @encrypted_only drop',
+                f'iifname "{PLAIN_INTERFACE}" ct mark set ether saddr map @from_plain accept',
+                f'iifname "{ENCRYPTED_INTERFACE}" '
+                "ct mark set ether saddr map @from_encrypted accept",
+                f"iifname {tunnels} drop",
+                # Docker also accepts these ports from any host with a route to the container.
+                f"ip daddr . {port} @containers fib daddr . iif oif missing drop",
+                f"ip daddr != {address} accept",
+                "ip saddr @direct accept",
+                f'iifname "{TUNNEL}" ether saddr @direct_macs accept',
+                f"{port} @private drop",
+            ],
+        ),
+        "choose_tunnel": (
+            "",
+            [
+                f"ip daddr . {port} @remote_encrypted ct mark set ct mark | {ENCRYPTED_MARK}",
+                f"ip daddr . {port} @remote_plain ct mark set ct mark | {PLAIN_MARK}",
+            ],
+        ),
+        "mark_packet": (
+            "",
+            [
+                f"ct direction reply ct mark & {INBOUND_MARK} != 0 "
+                f"meta mark set ct mark & {either | NODE_BITS}",
+                "ct direction reply accept",
+                f"ct mark & {INBOUND_MARK} != 0 accept",
+                f"ct mark & {ENCRYPTED_MARK} != 0 meta mark set ip daddr map @to_encrypted accept",
+                f"ct mark & {PLAIN_MARK} != 0 meta mark set ip daddr map @to_plain",
+            ],
+        ),
+        # Only what the data plane has translated: containers get no tunnel to task ports.
+        "forwarded": (
+            f"filter hook prerouting priority {TRANSLATED + 5}",
+            [unrelated, "ct state new ct status dnat jump choose_tunnel", "goto mark_packet"],
+        ),
+        "local": (
+            f"route hook output priority {TRANSLATED + 5}",
+            [unrelated, "ct state new jump choose_tunnel", "goto mark_packet"],
+        ),
+        # Comes before the data plane's masquerading. NODE_MARK means: keep the client's address.
+        "source": (
+            f"nat hook postrouting priority {SRCNAT - 10}",
+            [
+                f"oifname {tunnels} ct mark & {NODE_MARK} != 0 snat to ip saddr",
+                f"oifname {tunnels} snat to {address}",
+            ],
+        ),
+        "leaving": (
+            "filter hook postrouting priority 300",
+            [
+                f"oifname {tunnels} tcp flags syn tcp option maxseg size set rt mtu",
+                f"oifname {tunnels} meta mark set 0 accept",  # outer packets are routed normally
+                # Without its route, encrypted traffic must not leave in clear.
+                f"ct mark & {ENCRYPTED_MARK} != 0 meta mark & {ENCRYPTED_MARK} != 0 drop",
+            ],
+        ),
+    }
+
+
+def _is_ipv4(host: str) -> bool:
+    try:
+        IPv4Address(host)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,109 @@
+"""Installs the two tunnels for task ports, and the rules that use them.
+
+Both tunnels are VXLAN devices with one route per peer. The encrypted one is created in the
+WireGuard namespace, like the device of an encrypted overlay. Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import closing
+from typing import Final
+
+import structlog
+
+from swarmpy import linux
+from swarmpy.core.task_ports import TaskPorts
+from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
+from swarmpy.dataplane.nftables.libnftables import Libnftables
+from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
+from swarmpy.dataplane.nftables.ways import Device, Ways
+from swarmpy.dataplane.overlay import task_port_rules as rules
+from swarmpy.dataplane.overlay.namespace import inside
+from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES
+
+log = structlog.get_logger()
+
+PLAIN: Final = Device(rules.PLAIN_INTERFACE, 4095, rules.PLAIN_MARK, 8303)
+ENCRYPTED: Final = Device(rules.ENCRYPTED_INTERFACE, 4094, rules.ENCRYPTED_MARK, 8306)
+
+
+class TaskPortTunnels:
+    """For one thread at a time. Every method may raise Unavailable or OSError."""
+
+    def __init__(self, address: str, data_address: str, underlay: str, netns: str | None) -> None:
+        """Claim the machine's tunnels, which one node can have. `underlay` is the name of the
+        WireGuard namespace; `netns` is the machine's namespace, if it is not this thread's.
+        """
+        self._address = address
+        self._data_address = data_address
+        self._underlay = underlay
+        self._netns = netns
+        with inside(netns):
+            self._nft = Libnftables()
+            self._claim: socket.socket = linux.claim("task-ports")
+        self._elements: rules.Elements | None = None
+        """The table's contents; None if unknown, and empty if there is no table."""
+        self._generation = self._fingerprint = 0
+
+    def close(self) -> None:
+        """Give up the claim. The kernel's state stays."""
+        self._claim.close()
+
+    def check(self) -> None:
+        """Raise if the kernel refuses the rules. Nothing is changed."""
+        trial = rules.whole({}, self._address) + f"delete table {rules.TABLE}\n"
+        self._nft.run(trial.replace(rules.TABLE, f"{rules.TABLE}-trial"))
+
+    def route(self, ports: TaskPorts) -> None:
+        """Create both devices, and routes to all peers. The WireGuard namespace must exist."""
+        peers = {one.host: one.data_address for one in rules.routable_peers(ports, self._address)}
+        with inside(self._netns):
+            for device in (PLAIN, ENCRYPTED):
+                with closing(self._ways(device)) as ways:
+                    ways.lead_to(peers, peers)
+
+    def remove_devices(self, *devices: Device) -> None:
+        """Remove these devices and their routes."""
+        with inside(self._netns):
+            for device in devices:
+                with closing(self._ways(device)) as ways:
+                    ways.remove()
+
+    def write_rules(self, ports: TaskPorts, *, repair: bool) -> None:
+        """Update the table. With `repair`, also undo what others have changed in it."""
+        is_needed = ports.has_tunnels or ports.local
+        new = rules.elements_of(ports, self._address) if is_needed else {}
+        if new == self._elements and not repair:
+            return
+        with inside(self._netns), closing(Netlink(NETFILTER)) as netfilter:
+            old, self._elements = self._elements, None
+            if old is not None and self._was_changed(netfilter):
+                log.warning("rules_put_back", table=rules.TABLE)
+                old = None
+            if old != new:
+                if not new:
+                    self._nft.run(rules.REMOVAL)
+                else:
+                    self._nft.run(
+                        rules.changes(old, new) if old else rules.whole(new, self._address)
+                    )
+                self._generation = generation(netfilter)
+                self._fingerprint = fingerprint(netfilter, rules.TABLE)
+            self._elements = new
+
+    def remove(self) -> None:
+        """Remove the table and both devices."""
+        self.write_rules(TaskPorts(), repair=True)
+        self.remove_devices(PLAIN, ENCRYPTED)
+
+    def _was_changed(self, netfilter: Netlink) -> bool:
+        before, self._generation = self._generation, generation(netfilter)
+        if before == self._generation:
+            return False
+        return fingerprint(netfilter, rules.TABLE) != self._fingerprint
+
+    def _ways(self, device: Device) -> Ways:
+        if device is PLAIN:
+            return Ways(self._data_address, device)
+        return Ways(self._data_address, device, self._underlay, OVERHEAD_BYTES)

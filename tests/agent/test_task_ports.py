@@ -1,0 +1,123 @@
+"""When a node closes its task ports, to whom, and when it sends through the tunnels."""
+
+import pytest
+
+from swarmpy.agent.task_ports import CHECK_S, GRACE_S, SYNC_S
+from swarmpy.core.task_ports import (
+    TUNNEL_ENDS,
+    NodePort,
+    Peer,
+    announcement,
+    local_ports,
+    merged,
+    next_peers,
+    unready_endpoints,
+)
+from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
+from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.types_pb2 import (
+    PUBLISH_MODE_HOST,
+    PUBLISH_MODE_MESH,
+    PUBLISH_MODE_ROUTED,
+    TASK_STATE_FAILED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+    PortBinding,
+    PortConfig,
+)
+from tests.agent.bed import on_one_machine
+from tests.agent.test_overlays import neighbour, net, on_net, run_on_net
+
+HOST = "10.0.0.2"
+PORT = NodePort(HOST, "tcp", 40000)
+
+
+def bound(*ports, address="10.128.0.1", state=TASK_STATE_RUNNING):
+    binding = PortBinding(target=80, host_port=40000, address=address)
+    return Task(id="t", ports=ports, status=TaskStatus(state=state, ports=[binding]))
+
+
+def service(*, plaintext=False, has_backend=True):
+    backends = [Backend(task_id="t2", node_id="n2", host=HOST, port=40000)] if has_backend else []
+    port = PortConfig(target=80, mode=PUBLISH_MODE_ROUTED)
+    frontends = [Frontend(port=port, backends=backends)]
+    return ServiceEndpoints(id="s", frontends=frontends, plaintext=plaintext)
+
+
+async def start(bed, *rows):
+    bed.overlay.tunnels_task_ports = True
+    other = neighbour(bed)
+    await run_on_net(bed, net(), on_net(), *rows)
+    return other
+
+
+@pytest.mark.parametrize(
+    ("task", "expected"),
+    [
+        (bound(PortConfig(target=80, mode=PUBLISH_MODE_ROUTED)), [True]),
+        (bound(PortConfig(target=80, published=8080, mode=PUBLISH_MODE_MESH)), [True]),
+        (bound(PortConfig(target=80, published=40000, mode=PUBLISH_MODE_HOST)), [False]),
+        (bound(PortConfig(target=80, mode=PUBLISH_MODE_HOST)), [False]),
+        (bound(PortConfig(target=80, mode=PUBLISH_MODE_ROUTED), address=""), [False]),
+        (bound(PortConfig(target=80), state=TASK_STATE_STARTING), [True]),
+        (bound(PortConfig(target=80), state=TASK_STATE_FAILED), []),
+    ],
+)
+def test_only_ports_that_nobody_published_are_private(task, expected):
+    assert [port.is_private for port in local_ports([task], {})] == expected
+
+
+def test_encryption_wins_when_two_services_share_a_port():
+    assert merged([{PORT: True}, {PORT: False}]) == {PORT: True}
+
+
+def test_a_peer_stays_ready_while_its_daemon_restarts():
+    def heard(key, *, is_ready):
+        return {(TUNNEL_ENDS, "n2"): announcement("n2", HOST, key, is_ready=is_ready)}
+
+    hosts = {"n2": HOST}
+    peers = next_peers({}, hosts, heard(b"a", is_ready=False), ())
+    assert peers == {"n2": Peer(HOST, HOST, b"a", is_ready=False)}
+    peers = next_peers(peers, hosts, heard(b"a", is_ready=True), ())
+    peers = next_peers(peers, hosts, {}, {"n2"})
+    peers = next_peers(peers, hosts, heard(b"b", is_ready=False), ())
+    assert peers == {"n2": Peer(HOST, HOST, b"b", is_ready=True)}
+    assert next_peers(peers, {**hosts, "successor": HOST}, {}, {"n2"}) == {}
+    assert next_peers(peers, {}, {}, ()) == {}
+
+
+@on_one_machine
+async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(bed):
+    other = await start(bed, service())
+    await bed.clock.sleep(SYNC_S + GRACE_S + 2 * CHECK_S)
+    assert other.picture.endpoints[TUNNEL_ENDS, "n1"].health == GOSSIP_HEALTH_HEALTHY
+    assert (bed.overlay.task_ports.direct, bed.overlay.task_ports.peers) == ({HOST}, set())
+    other.put_all([announcement("n2", HOST, b"key", is_ready=False)])
+    await bed.clock.sleep(1)
+    assert bed.overlay.task_ports.direct == {HOST}
+    other.put_all([announcement("n2", HOST, b"key", is_ready=True)])
+    await bed.clock.sleep(1)
+    assert bed.overlay.task_ports.direct == set()
+    assert bed.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
+    assert set(bed.overlay.task_ports.preshared) == {b"key"}
+
+
+@on_one_machine
+async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(bed):
+    await start(bed, service(plaintext=True))
+    await bed.clock.sleep(SYNC_S + 1)
+    assert bed.overlay.task_ports.remote == {PORT: False}
+    bed.manager.assign(service(has_backend=False))
+    await bed.clock.sleep(CHECK_S - 1)
+    assert bed.overlay.task_ports.remote == {PORT: False}
+    await bed.clock.sleep(2 * CHECK_S)
+    assert bed.overlay.task_ports.remote == {}
+
+
+@on_one_machine
+async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(bed):
+    other = await start(bed)
+    other.put_all(list(unready_endpoints([bound(state=TASK_STATE_STARTING)])))
+    await bed.clock.sleep(SYNC_S + 1)
+    assert bed.overlay.task_ports.remote == {PORT: True}
