@@ -27,6 +27,7 @@ from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.routes import Routes
 from swarmpy.agent.session import Parts, Session
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.agent.task_ports import TaskPortRoutes
 from swarmpy.agent.task_runner import Bench
 from swarmpy.agent.trials import Trials
 from swarmpy.agent.volumes import Volumes
@@ -128,6 +129,9 @@ class Agent:
             host=self.address,
         )
         names, http = self._names(needs), HttpRoutes(self.ingress, self.node_id)
+        task_ports = TaskPortRoutes(
+            self.overlay, needs.networks, self.node_id, self.address, data_address, self.clock
+        )
         routes = Routes(
             self.data_plane,
             self.node_id,
@@ -136,6 +140,7 @@ class Agent:
             http,
             makes_overlays=not self.overlay.unable,
         )
+        routes.task_ports = task_ports
         volumes = Volumes(bench.needs, self.runtime, self.clock)
         worker = Worker(bench, routes, volumes)
         parts = Parts(
@@ -165,6 +170,7 @@ class Agent:
             trials=self._trials(routes, names, needs),
         )
         live_files, pull_reports = LiveFiles(bench, worker), PullReports(bench, worker)
+        await task_ports.start()
         await self.data_plane.start()
         if names is not None:
             names.has_virtual_addresses = self.data_plane.carries_virtual_addresses
@@ -177,6 +183,7 @@ class Agent:
                 group.create_task(live_files.run(), name="live files")
                 group.create_task(pull_reports.run(), name="pull reports")
                 group.create_task(routes.run(), name="routes")
+                group.create_task(task_ports.run(), name="task ports")
                 group.create_task(http.run(), name="http routes")
                 group.create_task(self.data_plane.keep(), name="data plane")
                 group.create_task(volumes.run(), name="volumes")
