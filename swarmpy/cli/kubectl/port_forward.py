@@ -1,6 +1,6 @@
 """`kubectl port-forward`: a port of this machine leads to one of a pod.
 
-A node lets in whoever asks for a port that its tasks declare, so this machine asks there.
+It connects to the task's port on its node, which only the nodes of the swarm can reach.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ from swarmpy.task_group import TaskGroup
 
 app = verb()
 
+CONNECT_S = 5.0
+NO_ANSWER = "no answer; only nodes reach a pod's port: run this on a node, or use kubectl itself"
 PIECE_BYTES = 64 * 1024
 
 
@@ -59,9 +61,10 @@ async def _forward(address: str, host: str, ways: Sequence[tuple[int, int]]) -> 
 async def _serve(address: str, here: int, host: str, there: int) -> None:
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            inner_reader, inner_writer = await asyncio.open_connection(host, there)
+            async with asyncio.timeout(CONNECT_S):
+                inner_reader, inner_writer = await asyncio.open_connection(host, there)
         except OSError as error:
-            typer.echo(f"{host}:{there}: {error.strerror}", err=True)
+            typer.echo(f"{host}:{there}: {error.strerror or NO_ANSWER}", err=True)
             writer.close()
             return
         try:
