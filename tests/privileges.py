@@ -26,13 +26,14 @@ def forbid_late_imports(monkeypatch, directory):
     monkeypatch.setenv("PYTHONPATH", str(directory), prepend=os.pathsep)
 
 
-def assert_unprivileged(pid):
+def assert_unprivileged(pid, started_by=None):
     """Every thread has an unprivileged user, no capabilities and no_new_privs."""
-    is_root = os.geteuid() == 0
+    uid = started_by or os.geteuid()
+    is_root = uid == 0
     for thread in Path(f"/proc/{pid}/task").iterdir():
         lines = (line.partition(":") for line in (thread / "status").read_text().splitlines())
         status = {name: value.split() for name, _, value in lines}
-        assert status["Uid"] == [str(NOBODY if is_root else os.geteuid())] * 4
+        assert status["Uid"] == [str(NOBODY if is_root else uid)] * 4
         assert status["NoNewPrivs"] == ["1"]
         for name in ("CapInh", "CapPrm", "CapEff", "CapAmb"):
             assert int(status[name][0], 16) == 0, name
