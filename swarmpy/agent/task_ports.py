@@ -138,6 +138,12 @@ class TaskPortRoutes:
         """Install every change until cancelled."""
         if not self._is_enabled:
             return
+        try:
+            await self._keep()
+        finally:
+            self._overlay.release_task_ports()
+
+    async def _keep(self) -> None:
         await self._has_services.wait()
         await self._has_members.wait()
         if self._hosts:

@@ -44,7 +44,7 @@ class LocalPort(NamedTuple):
     protocol: str
     port: int
     is_private: bool
-    """It is an ephemeral port that nobody published."""
+    """It is an ephemeral port that is not published."""
     is_encrypted: bool
     target: int
     addresses: tuple[str, ...]

@@ -72,3 +72,6 @@ class Overlay(Protocol):
 
         Returns: why it failed; empty on success.
         """
+
+    def release_task_ports(self) -> None:
+        """Give up the claim. What was installed stays."""

@@ -77,3 +77,6 @@ class FakeOverlay:
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
         self.task_ports = ports
         return ""
+
+    def release_task_ports(self) -> None:
+        """There is nothing to release."""

@@ -57,7 +57,11 @@ def two_nodes():
     with two_machines(CARRIERS, CARRIERS) as (one, other):
         for end in (one, other):
             assert asyncio.run(end.overlay.claim_task_ports(end.address))
-        yield one, other
+        try:
+            yield one, other
+        finally:
+            for end in (one, other):
+                end.overlay.release_task_ports()
 
 
 @pytest.fixture

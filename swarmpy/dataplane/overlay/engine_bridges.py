@@ -49,3 +49,6 @@ class EngineBridges:
 
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
         return "this node has no tunnels"
+
+    def release_task_ports(self) -> None:
+        """There is nothing to release."""

@@ -141,6 +141,10 @@ class VxlanOverlay:
         except (NetlinkError, OSError, Unavailable) as error:
             return str(error)
 
+    def release_task_ports(self) -> None:
+        if self._port_tunnels is not None:
+            self._port_tunnels.close()
+
     # In a thread
 
     def _claim_task_ports(self, address: str) -> str:
