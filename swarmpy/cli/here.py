@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from swarmpy.client.address import LocalSocket, resolve
-from swarmpy.client.identity import read_identity
+from swarmpy.client.identity import read_stored_identity
 from swarmpy.daemon.settings import default_state_dir
 from swarmpy.errors import InvalidInput
 
@@ -21,6 +21,6 @@ def node_id_here() -> str:
 
 def _node_id(directory: Path) -> str:
     try:
-        return read_identity(directory).node_id
+        return read_stored_identity(directory).node_id
     except InvalidInput:
         return ""

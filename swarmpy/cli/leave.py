@@ -9,7 +9,7 @@ import typer
 from swarmpy.cli import render
 from swarmpy.cli.node_flags import StateDirOption, settings_of
 from swarmpy.cli.noun import verb
-from swarmpy.client.identity import read_identity
+from swarmpy.client.identity import read_stored_identity
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -40,6 +40,6 @@ def leave(
 
 def _is_manager(settings: Settings) -> bool:
     try:
-        return read_identity(settings.state_dir).role == NODE_ROLE_MANAGER
+        return read_stored_identity(settings.state_dir).role == NODE_ROLE_MANAGER
     except InvalidInput:
         return False

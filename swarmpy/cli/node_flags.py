@@ -14,7 +14,6 @@ from swarmpy.cli.asked import ask_new_passphrase
 from swarmpy.client.address import API_PORT
 from swarmpy.core.names.book import DOMAIN
 from swarmpy.daemon.key_choice import KeyWish
-from swarmpy.daemon.key_source import passphrase_of_file
 from swarmpy.daemon.settings import (
     CLUSTER_PORT,
     GOSSIP_PORT,
@@ -23,6 +22,7 @@ from swarmpy.daemon.settings import (
     default_state_dir,
     socket_path_of,
 )
+from swarmpy.security.node_key import passphrase_of_file
 
 StateDirOption = Annotated[
     Path | None, typer.Option(help="Where the node keeps its state.", show_default=False)

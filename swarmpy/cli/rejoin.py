@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli import render
+from swarmpy.cli.lock_words import ask_for
 from swarmpy.cli.node_flags import ReadyTimeoutOption, StateDirOption, settings_of
 from swarmpy.cli.noun import verb
 from swarmpy.daemon.settings import CLUSTER_PORT
@@ -37,6 +38,6 @@ def rejoin(
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415
 
     settings = bootstrap.settings_here(settings_of(state_dir))
-    identity = recovery.rejoin(settings, recovery.with_port(address, CLUSTER_PORT), token)
+    identity = recovery.rejoin(settings, recovery.with_port(address, CLUSTER_PORT), token, ask_for)
     render.say(f"node {identity.node_id} has a new certificate")
     start_and_wait(settings, timeout, renewed=True)

@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
-from swarmpy.errors import InvalidInput
-from swarmpy.security.node_identity import IDENTITY_FILE, NodeIdentity
+from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.security.node_identity import ADMIN_REMEDY, IDENTITY_FILE, NodeIdentity, StoredIdentity
 
-PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 FILE_BYTES = 64 * 1024
 
 
 def read_identity(path: Path) -> NodeIdentity:
     """Return the identity in a file, or in a directory, as a node keeps it in its own.
 
+    A node's sealed key is opened with its node key, if this process has access to that.
+
     Raises:
         InvalidInput: there is none, or it cannot be used.
     """
+    stored = read_stored_identity(path)
+    try:
+        return stored.open()
+    except SwarmPyError as error:
+        raise InvalidInput(error.message, remedy=ADMIN_REMEDY) from error
+
+
+def read_stored_identity(path: Path) -> StoredIdentity:
+    """Return the public part of an identity, without opening its key. Raises InvalidInput."""
     if path.is_dir():
         path /= IDENTITY_FILE
     try:
@@ -28,12 +37,7 @@ def read_identity(path: Path) -> NodeIdentity:
             f"{path}: {error.strerror}",
             remedy="SWARMPY_IDENTITY names a file that holds a key and its certificates",
         ) from error
-    blocks = [(match[1], match[0]) for match in PEM_BLOCK.finditer(data)]
-    keys = [block for kind, block in blocks if kind.endswith(b"PRIVATE KEY")]
-    certificates = [block for kind, block in blocks if kind == b"CERTIFICATE"]
-    if len(keys) != 1 or len(certificates) != 2:
-        raise InvalidInput(
-            f"{path}: expected a key, its certificate and the authority's certificate",
-            remedy="copy the file again from a node of the swarm",
-        )
-    return NodeIdentity.read(certificates[0], keys[0], certificates[1])
+    try:
+        return StoredIdentity.parse(path, data)
+    except InvalidInput as error:
+        raise InvalidInput(f"{path}: {error.message}", remedy=error.remedy) from error

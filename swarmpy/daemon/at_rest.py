@@ -3,26 +3,22 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles, RaftKeys, opener
+from swarmpy.daemon.data_key_file import Ask, KeyFiles, RaftKeys, opener
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import StorageCorrupt, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY, LockKind
+from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.commands import Members
 from swarmpy.raft.disk import LocalDisk
 from swarmpy.raft.offline import Offline
 from swarmpy.raft.sealing import Sealing
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.store.store import Store
-
-Ask = Callable[[LockKind.ValueType], str]
-"""Asks the operator for the key of a lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +26,7 @@ class ManagerAtRest:
     """Opened with what the operator gave."""
 
     settings: Settings
-    identity: NodeIdentity
+    identity: StoredIdentity
     offline: Offline
     unlock_key: str
     """As it was typed; "" while autolock is off."""
@@ -66,18 +62,14 @@ def open_manager(settings: Settings, ask: Ask) -> ManagerAtRest:
     """
     disk, rng = LocalDisk(), random.SystemRandom()
     settings = load(settings.state_dir, disk)
-    identity = NodeIdentity.load(disk, settings.state_dir)
+    identity = StoredIdentity.load(disk, settings.state_dir)
     if identity is None or identity.role != NODE_ROLE_MANAGER:
         raise WrongState(
             f"the node in {settings.state_dir} is no manager",
             remedy="run the command on a manager: managers hold what the swarm knows",
         )
     files = KeyFiles(disk, settings.state_dir, identity.node_id, identity.cluster_id, rng)
-    source = files.source()
-    node_key = source.find()
-    if node_key is None:
-        node_key = source.typed(ask(source.lock_kind))
-    files.node_ring().open(node_key)  # a wrong key is told here
+    node_key, _ = files.open_node(ask)
     typed, keys = _open_raft(files, node_key, ask)
     sealing = Sealing(identity.cluster_id, keys.keys, rng)
     offline = Offline(disk, settings.raft_dir, SystemClock(), sealing)

@@ -36,7 +36,7 @@ from swarmpy.raft.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import answers
 from swarmpy.rpc.join_client import join
 from swarmpy.security.certificates import Authority, new_key_and_csr
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
 START_TIMEOUT_S = 30.0
@@ -84,7 +84,7 @@ def prepare_first(
     with all_or_nothing(settings, disk) as undo:
         made = new_keys(settings, disk, identity, source, undo)
         founding.save(disk, settings.state_dir, made.seal)
-        identity.save(disk, settings.state_dir)
+        identity.save(disk, settings.state_dir, made.seal)
         save(settings, disk)
     return Prepared(settings, made.to_keep)
 
@@ -110,7 +110,7 @@ def prepare_joining(
         source = _source(settings, wish, identity.node_id)
         made = new_keys(settings, disk, identity, source, undo)
         KnownManagers(disk, settings.state_dir).joined(address, response)
-        identity.save(disk, settings.state_dir)
+        identity.save(disk, settings.state_dir, made.seal)
         save(settings, disk)
     return Prepared(settings, made.to_keep)
 
@@ -202,7 +202,7 @@ def _forget_key(settings: Settings) -> None:
     """Remove the node's key, wherever it is: nothing is left that it opens."""
     disk = LocalDisk()
     try:
-        identity = NodeIdentity.load(disk, settings.state_dir)
+        identity = StoredIdentity.load(disk, settings.state_dir)
         if identity is not None:
             KeyFiles(
                 disk,

@@ -8,21 +8,27 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from swarmpy.daemon.key_choice import named
 from swarmpy.daemon.key_source import AnySource, MadeKey
 from swarmpy.errors import PermissionDenied, StorageCorrupt
+from swarmpy.pb.local_pb2 import LockKind
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.seams import Disk
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.security.key_file import KEYS_MAX, ClosedRing, Label, encode
 from swarmpy.security.operator_keys import UNLOCK_KEY
+from swarmpy.security.passphrase import LOG_N
+from swarmpy.security.sealed import Seal
 
 NODE: Final = "node"
 RAFT: Final = "raft"
+
+Ask = Callable[[LockKind.ValueType], str]
+"""Asks the operator for the key of a lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +45,8 @@ class KeyFiles:
     def create(self, source: AnySource, made: MadeKey) -> DataKeys:
         """Begin: write a new ring for the node's own files."""
         label = Label(self.cluster_id, self.node_id, NODE, source=source.name, salt=made.salt)
+        if made.salt:
+            label = replace(label, scrypt_log_n=LOG_N)
         keys = DataKeys.create(self.rng)
         self.disk.replace(self._path(NODE), encode(label, keys, made.key, self.rng))
         return keys
@@ -56,7 +64,17 @@ class KeyFiles:
     def source(self) -> AnySource:
         """Return where the node's key is. Raises StorageCorrupt, WrongState."""
         label = self.node_ring().label
-        return named(label.source, self.node_id, label.salt)
+        return named(label.source, self.node_id, label.salt, label.scrypt_log_n)
+
+    def open_node(self, ask: Ask) -> tuple[bytes, Seal]:
+        """Return the node's key and the seal of its files, asking for a key that is not found.
+
+        Raises:
+            SwarmPyError: the key is wrong or cannot be used.
+        """
+        source = self.source()
+        key = source.find() or source.typed(ask(source.lock_kind))
+        return key, Seal(self.node_ring().open(key), self.node_id, self.rng)
 
     def raft_ring(self) -> ClosedRing | None:
         """Return the ring for the log; None before this node was a manager.

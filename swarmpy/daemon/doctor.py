@@ -25,7 +25,7 @@ from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import answers
 from swarmpy.runtime.detect import engine_version
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import StoredIdentity
 
 FREE_BYTES_MIN = 1 << 30
 FILES_MIN = 4096
@@ -224,7 +224,7 @@ def _is_locked(settings: Settings) -> bool:
 
 def _certificate(settings: Settings) -> Finding:
     try:
-        identity = NodeIdentity.load(LocalDisk(), settings.state_dir)
+        identity = StoredIdentity.load(LocalDisk(), settings.state_dir)
     except SwarmPyError as error:
         return Finding("certificate", ok=False, what=error.message, remedy=error.remedy)
     if identity is None:

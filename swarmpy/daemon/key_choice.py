@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from swarmpy.daemon import credentials
 from swarmpy.daemon.key_source import (
     AnySource,
     CredentialSource,
@@ -16,6 +15,8 @@ from swarmpy.daemon.key_source import (
     PassphraseSource,
 )
 from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.security import systemd_credential
+from swarmpy.security.passphrase import LOG_N
 
 KINDS: Final = ("auto", "systemd", "keyring", "file", "passphrase")
 KEY_DIRECTORY: Final = "SWARMPY_KEY_DIR"
@@ -43,7 +44,7 @@ def chosen(wish: KeyWish, node_id: str, state_dir: Path) -> AnySource:
             remedy="file takes a path: --key-source file:/media/stick/node-key",
         )
     if kind == "auto":
-        kind = "systemd" if credentials.passed() is not None else "file"
+        kind = "systemd" if systemd_credential.passed() is not None else "file"
     match kind:
         case "systemd":
             return CredentialSource()
@@ -58,7 +59,7 @@ def chosen(wish: KeyWish, node_id: str, state_dir: Path) -> AnySource:
     return FileSource(place)
 
 
-def named(name: str, node_id: str, salt: bytes) -> AnySource:
+def named(name: str, node_id: str, salt: bytes, scrypt_log_n: int = LOG_N) -> AnySource:
     """Return the source that a key file names."""
     kind, _, path = name.partition(":")
     match kind:
@@ -67,7 +68,7 @@ def named(name: str, node_id: str, salt: bytes) -> AnySource:
         case "keyring":
             return KeyringSource(node_id)
         case "passphrase":
-            return PassphraseSource(salt)
+            return PassphraseSource(salt, scrypt_log_n=scrypt_log_n)
         case "file":
             return FileSource(Path(path))
         case _:

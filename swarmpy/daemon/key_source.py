@@ -10,14 +10,12 @@
 
 from __future__ import annotations
 
-import os
 import random
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
 
-from swarmpy.daemon import credentials, kernel_keyring
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.local_pb2 import (
     LOCK_KIND_NODE_KEY,
     LOCK_KIND_NONE,
@@ -25,11 +23,15 @@ from swarmpy.pb.local_pb2 import (
     LockKind,
 )
 from swarmpy.raft.disk import LocalDisk
+from swarmpy.security import kernel_keyring, systemd_credential
+from swarmpy.security.node_key import (
+    PASSPHRASE_FILE,
+    key_in_file,
+    keyring_description,
+    passphrase_of_file,
+)
 from swarmpy.security.operator_keys import NODE_KEY
-from swarmpy.security.passphrase import SALT_BYTES, key_of
-
-PASSPHRASE_FILE: Final = "SWARMPY_PASSPHRASE"  # noqa: S105  names a variable
-MODE_OF_OTHERS: Final = 0o077
+from swarmpy.security.passphrase import LOG_N, SALT_BYTES, key_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,19 +102,7 @@ class FileSource:
         return MadeKey(key)
 
     def find(self) -> bytes | None:
-        try:
-            mode, text = self.path.stat().st_mode, self.path.read_bytes()
-        except OSError as error:
-            raise WrongState(
-                f"the key that opens this node's files cannot be read: {self.path}: "
-                f"{error.strerror}",
-                remedy="put the file back, or take this node out of the swarm and join it anew",
-            ) from error
-        if mode & MODE_OF_OTHERS:
-            raise PermissionDenied(
-                f"{self.path} may be read by others", remedy=f"chmod 600 {self.path}"
-            )
-        return NODE_KEY.parse(text.decode(errors="replace"))
+        return key_in_file(self.path)
 
     def typed(self, text: str) -> bytes:
         return NODE_KEY.parse(text)
@@ -131,17 +121,19 @@ class CredentialSource:
 
     def make(self, rng: random.Random) -> MadeKey:
         """Use the credential that is there; else make one, encrypted for this machine."""
-        found = credentials.passed()
+        found = systemd_credential.passed()
         if found is not None:
             return MadeKey(found)
-        return MadeKey(credentials.make(rng))
+        return MadeKey(systemd_credential.make(rng))
 
     def find(self) -> bytes | None:
-        found = credentials.passed()
+        found = systemd_credential.passed() or systemd_credential.decrypted()
         if found is None:
             raise WrongState(
-                f"systemd has passed no credential {credentials.NAME} to this process",
-                remedy=f"start the node by its unit, with LoadCredential={credentials.NAME}:...",
+                f"systemd has passed no credential {systemd_credential.NAME} to this process",
+                remedy="start the node by its unit, with "
+                f"LoadCredential={systemd_credential.NAME}:...; "
+                "for a command, set CREDENTIALS_DIRECTORY to a directory that holds it",
             )
         return found
 
@@ -152,7 +144,7 @@ class CredentialSource:
         """Nothing: systemd passes it again."""
 
     def forget(self) -> None:
-        credentials.forget()
+        systemd_credential.forget()
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +172,7 @@ class KeyringSource:
 
     @property
     def _description(self) -> str:
-        return f"swarmpy:{self.node_id}"
+        return keyring_description(self.node_id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +181,8 @@ class PassphraseSource:
     passphrase: str = field(default="", repr=False)
     name: str = "passphrase"
     lock_kind: LockKind.ValueType = LOCK_KIND_PASSPHRASE
+    scrypt_log_n: int = LOG_N
+    """Of an existing key; a new one always gets `LOG_N`."""
 
     def make(self, rng: random.Random) -> MadeKey:
         salt, passphrase = rng.randbytes(SALT_BYTES), self.passphrase or passphrase_of_file()
@@ -201,10 +195,10 @@ class PassphraseSource:
 
     def find(self) -> bytes | None:
         passphrase = passphrase_of_file()
-        return None if passphrase is None else key_of(passphrase, self.salt)
+        return None if passphrase is None else key_of(passphrase, self.salt, self.scrypt_log_n)
 
     def typed(self, text: str) -> bytes:
-        return key_of(text.rstrip("\n"), self.salt)
+        return key_of(text.rstrip("\n"), self.salt, self.scrypt_log_n)
 
     def keep(self, key: bytes) -> None:
         """Nothing: a passphrase is in people's heads."""
@@ -214,17 +208,3 @@ class PassphraseSource:
 
 
 AnySource: TypeAlias = FileSource | CredentialSource | KeyringSource | PassphraseSource
-
-
-def passphrase_of_file() -> str | None:
-    """Return what the file that SWARMPY_PASSPHRASE names holds; None when it names none."""
-    path = os.environ.get(PASSPHRASE_FILE, "")
-    if not path:
-        return None
-    try:
-        return Path(path).read_text(encoding="utf-8").rstrip("\n")
-    except (OSError, UnicodeDecodeError) as error:
-        raise InvalidInput(
-            f"{PASSPHRASE_FILE} names {path}, which cannot be read: {error}",
-            remedy="name a file that holds the passphrase",
-        ) from error

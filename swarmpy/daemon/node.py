@@ -38,7 +38,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.ways import MachineWays
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import Seal
 from swarmpy.task_group import TaskGroup
 
@@ -55,23 +55,12 @@ class Node:
         self._settings = settings
         self._disk = LocalDisk()
         self._clock = SystemClock()
-        identity = NodeIdentity.load(self._disk, settings.state_dir)
-        if identity is None:
-            raise WrongState(
-                f"{settings.state_dir} holds no certificate", remedy="swarmpy init or swarmpy join"
-            )
+        identity = self._stored_identity()
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
-        self._renewal = Renewal(
-            identity,
-            settings,
-            self._disk,
-            self._clock,
-            self._known,
-            self._manager_addresses,
-            self._on_new_certificate,
-        )
-        self._status = NodeStatus(self._clock, [self._renewal.conditions])
+        self._renewal: Renewal
+        """Set once the node's key has opened its TLS key."""
+        self._status = NodeStatus(self._clock, [])
         self._role_changed = asyncio.Event()
         self._gossip: GossipPart | None = None
         """Since the node's keys are open."""
@@ -93,13 +82,24 @@ class Node:
             async with TaskGroup() as group:
                 group.create_task(addresses.run(), name="addresses")
                 group.create_task(self._status.run(), name="status")
-                group.create_task(self._renewal.run(), name="renewal")
-                await self._run_parts(addresses)
+                self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
+                node_key, seal = await self._open_node()
+                self._renewal = Renewal(
+                    self._open_identity(seal),
+                    self._settings,
+                    self._disk,
+                    seal,
+                    self._clock,
+                    self._known,
+                    self._manager_addresses,
+                    self._on_new_certificate,
+                )
+                with self._status.including(self._renewal.conditions):
+                    group.create_task(self._renewal.run(), name="renewal")
+                    await self._run_parts(addresses, node_key, seal)
 
-    async def _run_parts(self, addresses: AddressWatch) -> None:
+    async def _run_parts(self, addresses: AddressWatch, node_key: bytes, seal: Seal) -> None:
         settings, rng, node_id = self._settings, random.SystemRandom(), self._identity.node_id
-        self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
-        node_key, seal = await self._open_node()
         names = self._name_server()
         runtime = make_runtime(settings, node_id, self._clock, names)
         data_plane, choice = await asyncio.to_thread(
@@ -219,6 +219,30 @@ class Node:
         return await LockedPart(
             self._settings.socket_path, source.lock_kind, open_typed, self._status
         ).run()
+
+    def _open_identity(self, seal: Seal) -> NodeIdentity:
+        """Return the node's identity, and seal a key that an older version stored unencrypted.
+
+        The file is read again because `swarmpy rejoin` may have replaced it meanwhile.
+        """
+        stored = self._stored_identity()
+        identity = stored.open(seal)
+        if not stored.is_sealed:
+            try:
+                identity.save(self._disk, self._settings.state_dir, seal)
+                log.info("tls_key_sealed")
+            except OSError as error:  # the next start or renewal tries again
+                log.warning("tls_key_not_sealed", error=str(error))
+        return identity
+
+    def _stored_identity(self) -> StoredIdentity:
+        state_dir = self._settings.state_dir
+        stored = StoredIdentity.load(self._disk, state_dir)
+        if stored is None:
+            raise WrongState(
+                f"{state_dir} holds no certificate", remedy="swarmpy init or swarmpy join"
+            )
+        return stored
 
     async def _open_raft(self, node_key: bytes) -> RaftKeys:
         """Return the keys of the log; while autolock is on, wait for who knows the unlock key.

@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ipaddress
+import random
 import time
 from collections.abc import Iterator, Sequence
 
 from swarmpy.daemon import bootstrap, systemd
 from swarmpy.daemon.claim import claimed
+from swarmpy.daemon.data_key_file import Ask, KeyFiles
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import InvalidInput, StorageFull, WrongState
@@ -20,7 +22,7 @@ from swarmpy.raft.disk import LocalDisk
 from swarmpy.rpc import join_client
 from swarmpy.rpc.address import join_address, split_address
 from swarmpy.rpc.grpc_transport import answers
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 
 
 def is_running(settings: Settings) -> bool:
@@ -72,9 +74,9 @@ def has_valid_certificate(settings: Settings) -> bool:
     return _identity_of(settings).is_valid_at(time.time())
 
 
-def _identity_of(settings: Settings) -> NodeIdentity:
+def _identity_of(settings: Settings) -> StoredIdentity:
     """Return the node's identity. Raises WrongState or StorageCorrupt if it has none."""
-    identity = NodeIdentity.load(LocalDisk(), settings.state_dir)
+    identity = StoredIdentity.load(LocalDisk(), settings.state_dir)
     if identity is None:
         raise WrongState(
             f"{settings.state_dir} holds no certificate",
@@ -83,23 +85,27 @@ def _identity_of(settings: Settings) -> NodeIdentity:
     return identity
 
 
-def rejoin(settings: Settings, address: str, token: str) -> NodeIdentity:
+def rejoin(settings: Settings, address: str, token: str, ask: Ask) -> NodeIdentity:
     """`swarmpy rejoin`: store a new certificate from the manager at `address`, and return it.
 
-    A running daemon whose certificate is invalid picks up the new one by itself.
+    A running daemon whose certificate is invalid picks up the new one by itself. `ask` is called
+    if the node's key, which seals the TLS key, has to be typed.
 
     Raises:
         SwarmPyError: as `join_client.rejoin`; nothing has changed.
         StorageFull: the state directory cannot be written.
     """
+    disk, stored = LocalDisk(), _identity_of(settings)
+    seal = None  # an older daemon may still run, and cannot read a sealed key
+    if stored.is_sealed:
+        rng = random.SystemRandom()
+        files = KeyFiles(disk, settings.state_dir, stored.node_id, stored.cluster_id, rng)
+        _, seal = files.open_node(ask)
     now_ms = int(time.time() * 1000)
-    renewed, response = asyncio.run(
-        join_client.rejoin(address, _identity_of(settings), now_ms, token)
-    )
-    disk = LocalDisk()
+    renewed, response = asyncio.run(join_client.rejoin(address, stored.open(seal), now_ms, token))
     with _writing(settings):
         KnownManagers(disk, settings.state_dir).joined(address, response)
-        renewed.save(disk, settings.state_dir)
+        renewed.save(disk, settings.state_dir, seal)
     return renewed
 
 

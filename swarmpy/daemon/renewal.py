@@ -28,7 +28,8 @@ from swarmpy.rpc.grpc_channel import channel_to
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.seams import Clock, Disk
 from swarmpy.security.certificates import new_key_and_csr
-from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
+from swarmpy.security.sealed import Seal
 
 log = structlog.get_logger()
 
@@ -52,6 +53,7 @@ class Renewal:
         identity: NodeIdentity,
         settings: Settings,
         disk: Disk,
+        seal: Seal,
         clock: Clock,
         known: KnownManagers,
         api_addresses: Callable[[], Sequence[str]],
@@ -61,6 +63,7 @@ class Renewal:
         self.identity = identity
         self._settings = settings
         self._disk = disk
+        self._seal = seal
         self._clock = clock
         self._known = known
         self._api_addresses = api_addresses
@@ -176,7 +179,7 @@ class Renewal:
         if self.identity.is_valid_at(now_s):
             return True
         try:
-            saved = NodeIdentity.load(self._disk, self._settings.state_dir)
+            saved = NodeIdentity.load(self._disk, self._settings.state_dir, self._seal)
         except (SwarmPyError, OSError):
             return False
         if saved is None or saved.node_id != self.identity.node_id or not saved.is_valid_at(now_s):
@@ -186,7 +189,7 @@ class Renewal:
 
     def _save(self, identity: NodeIdentity, source: str) -> None:
         try:
-            identity.save(self._disk, self._settings.state_dir)
+            identity.save(self._disk, self._settings.state_dir, self._seal)
         except OSError as error:
             raise StorageFull(
                 f"cannot write the new certificate to {self._settings.state_dir}: {error.strerror}",
@@ -200,7 +203,7 @@ class Renewal:
         self._on_change(previous)
 
 
-def validity_problem(identity: NodeIdentity, now_s: float) -> str:
+def validity_problem(identity: NodeIdentity | StoredIdentity, now_s: float) -> str:
     """Describe why a certificate is not valid at `now_s`."""
     if now_s <= identity.expires_at_s:
         return "the node certificate is not valid yet by this host's clock"

@@ -96,7 +96,7 @@ def prepare_restored(
         sealing = Sealing(cluster.id, files.create_raft(made.key).keys, rng)
         offline = Offline(disk, settings.raft_dir, clock, sealing)
         asyncio.run(offline.begin_with(snapshot))
-        identity.save(disk, settings.state_dir)
+        identity.save(disk, settings.state_dir, made.seal)
         save(settings, disk)
     return Prepared(settings, made.to_keep)
 

@@ -7,9 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from swarmpy.daemon import credentials
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import WrongState
+from swarmpy.security import systemd_credential
 
 UNIT = Path("/etc/systemd/system/swarmpy.service")
 
@@ -22,8 +22,10 @@ def runs() -> bool:
 def unit(settings: Settings) -> str:
     """Return the unit file. A stopped daemon leaves containers running: KillMode=process."""
     credential = ""
-    if credentials.was_made():
-        credential = f"LoadCredentialEncrypted={credentials.NAME}:{credentials.STORE}\n"
+    if systemd_credential.was_made():
+        credential = (
+            f"LoadCredentialEncrypted={systemd_credential.NAME}:{systemd_credential.STORE}\n"
+        )
     return f"""[Unit]
 Description=SwarmPy node
 After=network-online.target docker.service

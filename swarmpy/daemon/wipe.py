@@ -6,14 +6,12 @@ A program of its own, so that whoever leaves a swarm need not load an engine's c
 from __future__ import annotations
 
 import asyncio
-import random
 import sys
 from pathlib import Path
 
 from swarmpy.agent.local_tasks import LocalTasks
 from swarmpy.agent.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles
 from swarmpy.daemon.data_plane import remove_rules
 from swarmpy.daemon.engine import make_runtime
 from swarmpy.daemon.overlay import make_overlay
@@ -22,15 +20,15 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.raft.disk import LocalDisk
 from swarmpy.seams import Runtime
-from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.security.sealed import Seal
+from swarmpy.security.node_identity import StoredIdentity
+from swarmpy.security.node_key import find_seal
 
 
 async def wipe(state_dir: Path) -> None:
     """Raises SwarmPyError when the engine does not answer, or kernel rules cannot be removed."""
     disk = LocalDisk()
     settings = load(state_dir, disk)
-    identity = NodeIdentity.load(disk, state_dir)
+    identity = StoredIdentity.load(disk, state_dir)
     if identity is None:
         return
     runtime = make_runtime(settings, identity.node_id, SystemClock())
@@ -45,7 +43,7 @@ async def wipe(state_dir: Path) -> None:
         await asyncio.to_thread(remove_rules, state_dir, disk)
 
 
-async def _stop_tasks(runtime: Runtime, settings: Settings, identity: NodeIdentity) -> None:
+async def _stop_tasks(runtime: Runtime, settings: Settings, identity: StoredIdentity) -> None:
     """Stop all tasks concurrently. One that cannot be stopped is left to the forced removal."""
     tasks = by_task([one for one in await runtime.containers() if one.running])
     if not tasks:
@@ -63,16 +61,13 @@ async def _stop_tasks(runtime: Runtime, settings: Settings, identity: NodeIdenti
     await asyncio.gather(*map(stop, tasks))
 
 
-def _stored_specs(state_dir: Path, identity: NodeIdentity) -> dict[str, TaskSpec]:
+def _stored_specs(state_dir: Path, identity: StoredIdentity) -> dict[str, TaskSpec]:
     """Return the specs in the agent's task files by task id; none if the node's key is locked."""
-    disk, rng = LocalDisk(), random.SystemRandom()
-    files = KeyFiles(disk, state_dir, identity.node_id, identity.cluster_id, rng)
     try:
-        key = files.source().find()
-        if key is None:
+        seal = find_seal(state_dir, identity.node_id)
+        if seal is None:
             return {}
-        seal = Seal(files.node_ring().open(key), identity.node_id, rng)
-        tasks = LocalTasks(disk, state_dir / "agent" / "tasks", seal).load()
+        tasks = LocalTasks(LocalDisk(), state_dir / "agent" / "tasks", seal).load()
     except (SwarmPyError, OSError) as error:
         sys.stderr.write(f"warning: task specs are unreadable, so no pre-stop hook runs: {error}\n")
         return {}

@@ -100,6 +100,7 @@ class KeyRing(_message.Message):
     SALT_FIELD_NUMBER: _builtins.int
     CLUSTER_VERSION_FIELD_NUMBER: _builtins.int
     KEYS_FIELD_NUMBER: _builtins.int
+    SCRYPT_LOG_N_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     node_id: _builtins.str
     purpose: _builtins.str
@@ -111,6 +112,8 @@ class KeyRing(_message.Message):
     """of the passphrase"""
     cluster_version: _builtins.int
     """of the Cluster row that this follows; older rows count nothing"""
+    scrypt_log_n: _builtins.int
+    """format 2: log2 of scrypt's n for the passphrase; format 1 uses 15"""
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___WrappedKey]: ...
     def __init__(
@@ -124,10 +127,11 @@ class KeyRing(_message.Message):
         salt: _builtins.bytes = ...,
         cluster_version: _builtins.int = ...,
         keys: _abc.Iterable[Global___WrappedKey] | None = ...,
+        scrypt_log_n: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_version", b"cluster_version", "keys", b"keys", "node_id", b"node_id", "purpose", b"purpose", "salt", b"salt", "source", b"source", "under", b"under"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_version", b"cluster_version", "keys", b"keys", "node_id", b"node_id", "purpose", b"purpose", "salt", b"salt", "scrypt_log_n", b"scrypt_log_n", "source", b"source", "under", b"under"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -202,12 +206,15 @@ class BackupHeader(_message.Message):
     KEY_KIND_FIELD_NUMBER: _builtins.int
     SALT_FIELD_NUMBER: _builtins.int
     NONCE_FIELD_NUMBER: _builtins.int
+    SCRYPT_LOG_N_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     made_at_ms: _builtins.int
     key_kind: Global___BackupKeyKind.ValueType
     salt: _builtins.bytes
     """of the passphrase"""
     nonce: _builtins.bytes
+    scrypt_log_n: _builtins.int
+    """format 2: log2 of scrypt's n for the passphrase; format 1 uses 15"""
     def __init__(
         self,
         *,
@@ -216,10 +223,11 @@ class BackupHeader(_message.Message):
         key_kind: Global___BackupKeyKind.ValueType = ...,
         salt: _builtins.bytes = ...,
         nonce: _builtins.bytes = ...,
+        scrypt_log_n: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "key_kind", b"key_kind", "made_at_ms", b"made_at_ms", "nonce", b"nonce", "salt", b"salt"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "key_kind", b"key_kind", "made_at_ms", b"made_at_ms", "nonce", b"nonce", "salt", b"salt", "scrypt_log_n", b"scrypt_log_n"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

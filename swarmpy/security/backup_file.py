@@ -20,10 +20,11 @@ from swarmpy.pb.keys_pb2 import (
     BackupHeader,
 )
 from swarmpy.security.operator_keys import RECOVERY_KEY
-from swarmpy.security.passphrase import SALT_BYTES, key_of
+from swarmpy.security.passphrase import ACCEPTED_LOG_N, FORMAT_1_LOG_N, LOG_N, SALT_BYTES, key_of
 
 MAGIC: Final = b"SwarmPy backup\n"
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Adds the scrypt cost. A backup under a recovery key has none, and is written as format 1."""
 NONCE_BYTES: Final = 12
 
 
@@ -51,12 +52,19 @@ def encode(
 ) -> bytes:
     """Return the file's bytes."""
     kind = BACKUP_KEY_KIND_PASSPHRASE if key.salt else BACKUP_KEY_KIND_RECOVERY_KEY
-    nonce = rng.randbytes(NONCE_BYTES)
+    file_format, nonce = FORMAT if key.salt else 1, rng.randbytes(NONCE_BYTES)
     header = BackupHeader(
-        cluster_id=cluster_id, made_at_ms=made_at_ms, key_kind=kind, salt=key.salt, nonce=nonce
+        cluster_id=cluster_id,
+        made_at_ms=made_at_ms,
+        key_kind=kind,
+        salt=key.salt,
+        nonce=nonce,
+        scrypt_log_n=LOG_N if key.salt else 0,
     ).SerializeToString(deterministic=True)
-    sealed = AESGCM(key.key).encrypt(nonce, content.SerializeToString(), _bound(header))
-    file = BackupFile(format=FORMAT, header=header, sealed=sealed, sha256=_sum(header, sealed))
+    sealed = AESGCM(key.key).encrypt(
+        nonce, content.SerializeToString(), _bound(file_format, header)
+    )
+    file = BackupFile(format=file_format, header=header, sealed=sealed, sha256=_sum(header, sealed))
     return MAGIC + file.SerializeToString(deterministic=True)
 
 
@@ -77,10 +85,16 @@ class ClosedBackup:
                 f"{name} was written by a newer swarmpy (format {file.format})",
                 remedy="install the version of swarmpy that wrote it, or a newer one",
             )
-        if file.format != FORMAT or file.sha256 != _sum(file.header, file.sealed):
+        if not file.format or file.sha256 != _sum(file.header, file.sealed):
             raise self._damaged()
-        self.header = BackupHeader.FromString(file.header)
-        self._raw_header = file.header
+        try:
+            self.header = BackupHeader.FromString(file.header)
+        except DecodeError as error:
+            raise self._damaged() from error
+        self._log_n = FORMAT_1_LOG_N if file.format == 1 else self.header.scrypt_log_n
+        if self._log_n not in ACCEPTED_LOG_N or len(self.header.nonce) != NONCE_BYTES:
+            raise self._damaged()
+        self._bound = _bound(file.format, file.header)
         self._sealed = file.sealed
 
     @property
@@ -95,11 +109,11 @@ class ClosedBackup:
             InvalidInput: it is no recovery key.
         """
         if self.wants_passphrase:
-            key = key_of(typed, self.header.salt)
+            key = key_of(typed, self.header.salt, self._log_n)
         else:
             key = RECOVERY_KEY.parse(typed)
         try:
-            plain = AESGCM(key).decrypt(self.header.nonce, self._sealed, _bound(self._raw_header))
+            plain = AESGCM(key).decrypt(self.header.nonce, self._sealed, self._bound)
         except InvalidTag as error:
             what = "passphrase" if self.wants_passphrase else "recovery key"
             raise PermissionDenied(
@@ -118,5 +132,5 @@ def _sum(header: bytes, sealed: bytes) -> bytes:
     return hashlib.sha256(len(header).to_bytes(8, "big") + header + sealed).digest()
 
 
-def _bound(header: bytes) -> bytes:
-    return b"swarmpy backup %d\0" % FORMAT + header
+def _bound(file_format: int, header: bytes) -> bytes:
+    return b"swarmpy backup %d\0" % file_format + header

@@ -23,8 +23,10 @@ from swarmpy.pb.keys_pb2 import (
 )
 from swarmpy.seams import Disk
 from swarmpy.security.data_keys import KEY_BYTES, DataKeys
+from swarmpy.security.passphrase import ACCEPTED_LOG_N, FORMAT_1_LOG_N
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Adds the scrypt cost. A file that does not need the field is written as format 1."""
 NONCE_BYTES: Final = 12
 KEYS_MAX: Final = 10_000
 REMEDY: Final = "restore it from a copy, or take this node out of the swarm and join it anew"
@@ -44,6 +46,8 @@ class Label:
     salt: bytes = b""
     cluster_version: int = 0
     """Version of the Cluster row that this follows."""
+    scrypt_log_n: int = FORMAT_1_LOG_N
+    """Cost of deriving the key from a passphrase."""
 
     @property
     def is_autolocked(self) -> bool:
@@ -64,6 +68,7 @@ def encode(label: Label, keys: DataKeys, key: bytes, rng: random.Random) -> byte
         nonce = rng.randbytes(NONCE_BYTES)
         sealed = AESGCM(key).encrypt(nonce, data_key, _bound(label, key_id))
         wrapped.append(WrappedKey(id=key_id, nonce=nonce, wrapped=sealed))
+    file_format = 1 if label.scrypt_log_n == FORMAT_1_LOG_N else FORMAT
     ring = KeyRing(
         cluster_id=label.cluster_id,
         node_id=label.node_id,
@@ -73,8 +78,9 @@ def encode(label: Label, keys: DataKeys, key: bytes, rng: random.Random) -> byte
         salt=label.salt,
         cluster_version=label.cluster_version,
         keys=wrapped,
+        scrypt_log_n=0 if file_format == 1 else label.scrypt_log_n,
     ).SerializeToString(deterministic=True)
-    file = KeyFile(format=FORMAT, ring=ring, sha256=hashlib.sha256(ring).digest())
+    file = KeyFile(format=file_format, ring=ring, sha256=hashlib.sha256(ring).digest())
     return file.SerializeToString(deterministic=True)
 
 
@@ -97,6 +103,11 @@ class ClosedRing:
             data = disk.read(path)
         except FileNotFoundError:
             return None
+        return cls.parse(path, data, node_id=node_id, purpose=purpose)
+
+    @classmethod
+    def parse(cls, path: Path, data: bytes, *, node_id: str, purpose: str) -> ClosedRing:
+        """Parse the contents of the file at `path`. Raises as `read`."""
         ring = _ring(path, data)
         if (ring.node_id, ring.purpose) != (node_id, purpose):
             raise StorageCorrupt(
@@ -112,6 +123,7 @@ class ClosedRing:
             ring.source,
             ring.salt,
             ring.cluster_version,
+            ring.scrypt_log_n or FORMAT_1_LOG_N,
         )
         return cls(path, label, list(ring.keys))
 
@@ -140,7 +152,8 @@ def _ring(path: Path, data: bytes) -> KeyRing:
     except DecodeError as error:
         raise StorageCorrupt(f"{path} is damaged", remedy=REMEDY) from error
     is_sound = (
-        file.format == FORMAT
+        file.format >= 1
+        and ring.scrypt_log_n in ((0,) if file.format == 1 else ACCEPTED_LOG_N)
         and file.sha256 == hashlib.sha256(file.ring).digest()
         and ring.under in {WRAPPED_UNDER_NODE_KEY, WRAPPED_UNDER_UNLOCK_KEY}
         and 0 < len(ring.keys) <= KEYS_MAX
@@ -156,7 +169,7 @@ def _bound(label: Label, key_id: int) -> bytes:
         str(part)
         for part in (
             "swarmpy keys",
-            FORMAT,
+            1,  # the same in format 2: another scrypt cost yields another key anyway
             label.cluster_id,
             label.node_id,
             label.purpose,

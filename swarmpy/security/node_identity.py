@@ -6,17 +6,22 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
-from cryptography import x509
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import serialization
 
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.seams import Disk
 from swarmpy.security.certificates import read_certificate, subject_of
-from swarmpy.security.keys import pem_of_key, read_key
+from swarmpy.security.identity_file import IdentityParts, sealed_block, split
+from swarmpy.security.keys import read_key
+from swarmpy.security.node_key import find_seal
+from swarmpy.security.sealed import Seal
 
 IDENTITY_FILE: Final = "node.pem"
+ADMIN_REMEDY: Final = (
+    "use the credential of an account with the role cluster-admin; on a manager: "
+    "swarmpy kubectl create token ACCOUNT > admin.pem (see docs/keys.md)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,43 +62,112 @@ class NodeIdentity:
     @property
     def expires_at_s(self) -> float:
         """When the certificate ends, in seconds since the Unix epoch."""
-        return read_certificate(self.certificate_pem).not_valid_after_utc.timestamp()
+        return _validity(self.certificate_pem)[1]
 
     def is_valid_at(self, now_s: float) -> bool:
         """Return whether `now_s` lies within the certificate's validity period."""
-        valid_from_s = read_certificate(self.certificate_pem).not_valid_before_utc.timestamp()
-        return valid_from_s <= now_s <= self.expires_at_s
+        return _is_valid_at(self.certificate_pem, now_s)
 
     @property
     def pem(self) -> bytes:
-        """The key, its certificate and the authority's, as a file holds them."""
+        """The unencrypted key, its certificate and the authority's, as a file holds them."""
         return b"".join((self.key_pem, self.certificate_pem, self.ca_certificate_pem))
 
-    def save(self, disk: Disk, directory: Path) -> None:
-        """Write the identity, mode 0600. One file: its parts can never disagree."""
+    def save(self, disk: Disk, directory: Path, seal: Seal | None = None) -> None:
+        """Write the identity atomically, mode 0600. One file: its parts can never disagree.
+
+        Nodes pass their `seal`; without one the key is not encrypted.
+        """
+        key = self.key_pem
+        if seal is not None:
+            key = sealed_block(seal.close(key, IDENTITY_FILE))
         disk.make_dir(directory)
-        disk.replace(directory / IDENTITY_FILE, self.pem)
+        disk.replace(
+            directory / IDENTITY_FILE, key + self.certificate_pem + self.ca_certificate_pem
+        )
+
+    @classmethod
+    def load(cls, disk: Disk, directory: Path, seal: Seal | None = None) -> NodeIdentity | None:
+        """Return what was saved; None when nothing was. Raises as `StoredIdentity.open`."""
+        stored = StoredIdentity.load(disk, directory)
+        return None if stored is None else stored.open(seal)
+
+
+@dataclass(frozen=True, slots=True)
+class StoredIdentity:
+    """An identity file whose key has not been opened. Reading it needs no node key."""
+
+    path: Path
+    node_id: str
+    cluster_id: str
+    role: NodeRole.ValueType
+    parts: IdentityParts = field(repr=False)
+
+    @classmethod
+    def parse(cls, path: Path, data: bytes) -> Self:
+        """Parse the contents of the file at `path`. Raises InvalidInput."""
+        parts = split(data)
+        subject = subject_of(read_certificate(parts.certificate_pem))
+        return cls(path, subject.node_id, subject.cluster_id, subject.role, parts)
 
     @classmethod
     def load(cls, disk: Disk, directory: Path) -> Self | None:
-        """Return what was saved; None when nothing was.
-
-        Raises:
-            StorageCorrupt: the file is there and cannot be used.
-        """
+        """Return the identity in a state directory, or None. Raises StorageCorrupt."""
         path = directory / IDENTITY_FILE
         try:
-            data = disk.read(path)
+            return cls.parse(path, disk.read(path))
         except FileNotFoundError:
             return None
+        except InvalidInput as error:
+            raise _damaged(path, error) from error
+
+    @property
+    def is_sealed(self) -> bool:
+        return bool(self.parts.sealed_key)
+
+    @property
+    def expires_at_s(self) -> float:
+        return _validity(self.parts.certificate_pem)[1]
+
+    def is_valid_at(self, now_s: float) -> bool:
+        return _is_valid_at(self.parts.certificate_pem, now_s)
+
+    def open(self, seal: Seal | None = None) -> NodeIdentity:
+        """Return the identity. Without `seal`, a sealed key is opened with the node's key source.
+
+        Raises:
+            InvalidInput: the node key is not available to this process.
+            StorageCorrupt: the file is damaged.
+            WrongState, PermissionDenied: the node key cannot be used.
+        """
+        parts, key_pem = self.parts, self.parts.key_pem
+        if self.is_sealed:
+            seal = seal or find_seal(self.path.resolve().parent, self.node_id)
+            if seal is None:
+                raise InvalidInput(
+                    f"the key in {self.path} is sealed, and the key of node {self.node_id} is not "
+                    "available here",
+                    remedy=ADMIN_REMEDY,
+                )
+            key_pem = seal.open(parts.sealed_key, IDENTITY_FILE)
         try:
-            certificate, ca = (
-                item.public_bytes(serialization.Encoding.PEM)
-                for item in x509.load_pem_x509_certificates(data)
-            )
-            return cls.read(certificate, pem_of_key(read_key(data)), ca)
-        except (InvalidInput, ValueError) as error:
-            raise StorageCorrupt(
-                f"{path} is damaged: {error}",
-                remedy="swarmpy leave --force, then join again with a new token",
-            ) from error
+            return NodeIdentity.read(parts.certificate_pem, key_pem, parts.ca_certificate_pem)
+        except InvalidInput as error:
+            raise _damaged(self.path, error) from error
+
+
+def _validity(certificate_pem: bytes) -> tuple[float, float]:
+    certificate = read_certificate(certificate_pem)
+    return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+
+
+def _is_valid_at(certificate_pem: bytes, now_s: float) -> bool:
+    start_s, end_s = _validity(certificate_pem)
+    return start_s <= now_s <= end_s
+
+
+def _damaged(path: Path, error: InvalidInput) -> StorageCorrupt:
+    return StorageCorrupt(
+        f"{path} is damaged: {error.message}",
+        remedy="swarmpy leave --force, then join again with a new token",
+    )

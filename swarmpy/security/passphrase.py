@@ -12,14 +12,19 @@ from swarmpy.security.data_keys import KEY_BYTES
 SALT_BYTES: Final = 16
 LENGTH_MIN: Final = 8
 LENGTH_MAX: Final = 1024
-COST: Final = 1 << 15
-"""scrypt's n, with r = 8: 32 MiB and a tenth of a second for each guess. Source: RFC 7914."""
+LOG_N: Final = 17
+"""log2 of scrypt's n for new files. With r = 8, each guess takes 128 MiB. Source: RFC 7914."""
+FORMAT_1_LOG_N: Final = 15
+"""Used by key files and backups of format 1, which do not store it."""
+ACCEPTED_LOG_N: Final = range(FORMAT_1_LOG_N, 20)
+"""What a file may ask for: at most 512 MiB."""
 
 
-def key_of(passphrase: str, salt: bytes) -> bytes:
+def key_of(passphrase: str, salt: bytes, log_n: int = LOG_N) -> bytes:
     """Return 32 bytes. Raises InvalidInput for a passphrase that is too short or too long."""
+    assert log_n in ACCEPTED_LOG_N, "readers check the cost that a file names"
     if not LENGTH_MIN <= len(passphrase) <= LENGTH_MAX:
         raise InvalidInput(
             f"a passphrase of {len(passphrase)} characters: expected {LENGTH_MIN} to {LENGTH_MAX}"
         )
-    return Scrypt(salt=salt, length=KEY_BYTES, n=COST, r=8, p=1).derive(passphrase.encode())
+    return Scrypt(salt=salt, length=KEY_BYTES, n=1 << log_n, r=8, p=1).derive(passphrase.encode())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 
 import pytest
 
@@ -22,13 +23,16 @@ from swarmpy.rpc.join_client import rejoin
 from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.rpc.streams import on_streams
 from swarmpy.security.certificates import Authority, new_key_and_csr
+from swarmpy.security.data_keys import DataKeys
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.sealed import Seal
 from swarmpy.security.tokens import mint
 from tests.manager.stopped_clock import EPOCH_S
 from tests.manager.test_join import NoTransport
 from tests.manager.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
 
 LONG_LIVED = Authority.create("c1", EPOCH_S)
+SEAL = Seal(DataKeys.create(random.Random(1)), "w1", random.Random(2))
 
 
 @contextlib.asynccontextmanager
@@ -54,7 +58,9 @@ async def test_a_certificate_that_expires_while_the_daemon_runs_is_renewed(tmp_p
     seat, disk, changed = await swarm_with_workers(), LocalDisk(), asyncio.Event()
     known, identity = KnownManagers(disk, tmp_path), expired(days=-40)
     settings = Settings(tmp_path, "127.0.0.1")
-    renewal = Renewal(identity, settings, disk, seat.clock, known, list, lambda _: changed.set())
+    renewal = Renewal(
+        identity, settings, disk, SEAL, seat.clock, known, list, lambda _: changed.set()
+    )
     async with listening(join_port(JoinServer(seat, NoTransport()), 80)) as address:
         known.joined(address, JoinResponse(api_addresses=["127.0.0.1:1"]))
         running = asyncio.create_task(renewal.run())
@@ -65,7 +71,8 @@ async def test_a_certificate_that_expires_while_the_daemon_runs_is_renewed(tmp_p
         running.cancel()
     assert renewal.identity.node_id == "w1"
     assert renewal.identity.is_valid_at(seat.clock.now())
-    assert NodeIdentity.load(disk, tmp_path) == renewal.identity
+    assert NodeIdentity.load(disk, tmp_path, SEAL) == renewal.identity
+    assert b"PRIVATE KEY" not in (tmp_path / "node.pem").read_bytes()
 
 
 class OlderJoinServer(JoinServer):

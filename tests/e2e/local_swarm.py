@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.client.identity import read_identity
+from swarmpy.client.identity import read_stored_identity
 from tests.e2e import command_line
 from tests.e2e.cluster import until
 from tests.e2e.command_line import Done
@@ -54,7 +54,7 @@ class LocalNode:
 
     @property
     def node_id(self) -> str:
-        return read_identity(self.state_dir).node_id
+        return read_stored_identity(self.state_dir).node_id
 
     def containers(self, *, ended: bool = False) -> list[str]:
         """Return the ids of its containers that run, or of those that have ended too."""

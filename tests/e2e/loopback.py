@@ -77,11 +77,12 @@ class LoopbackSwarm:
         code: int | None = 0,
         timeout_s: float | None = None,
         environment: Mapping[str, str] | None = None,
+        host: str = "",
     ) -> Done:
         """Run a command that speaks with a node, and check how it ends; None lets anything pass."""
         done = swarmpy(
             words,
-            self._environment(SWARMPY_HOST=self.host(number), **(environment or {})),
+            self._environment(SWARMPY_HOST=host or self.host(number), **(environment or {})),
             stdin=stdin,
             timeout_s=timeout_s or COMMAND_S,
         )

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from swarmpy.daemon import kernel_keyring
 from swarmpy.errors import WrongState
+from swarmpy.security import kernel_keyring
 from tests.e2e.loopback import LoopbackSwarm
 
 pytestmark = pytest.mark.timeout(240)

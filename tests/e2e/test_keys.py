@@ -134,7 +134,7 @@ def test_no_file_of_a_node_shows_what_a_service_holds(swarm: LoopbackSwarm) -> N
     assert places_of("BEGIN EC", swarm.dir(1)) == [], "no other private key is there"
     private = [path.name for path in swarm.dir(1).rglob("*") if path.is_file()
                and b"PRIVATE KEY" in path.read_bytes()]  # fmt: skip
-    assert private == ["node.pem"]
+    assert private == []
 
 
 def test_turning_autolock_off_lets_a_manager_start_by_itself(swarm: LoopbackSwarm) -> None:

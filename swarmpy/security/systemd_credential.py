@@ -41,6 +41,26 @@ def passed() -> bytes | None:
     return _key(data)
 
 
+def decrypted() -> bytes | None:
+    """Return the key in the credential that `make` stored, if this process may decrypt it.
+
+    This is for commands that root runs outside the unit.
+    """
+    program = shutil.which("systemd-creds")
+    if program is None or not os.access(STORE, os.R_OK):
+        return None
+    try:
+        done = subprocess.run(
+            [program, "decrypt", f"--name={NAME}", str(STORE), "-"],
+            capture_output=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        return None
+    return None if done.returncode else _key(done.stdout)
+
+
 def make(rng: random.Random) -> bytes:
     """Make a credential that only this machine can open, for the unit to load.
 

@@ -1,0 +1,81 @@
+"""Finds an existing node key without asking anybody, for programs that read a state directory."""
+
+from __future__ import annotations
+
+import os
+import random
+from pathlib import Path
+from typing import Final
+
+from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.security import kernel_keyring, systemd_credential
+from swarmpy.security.key_file import ClosedRing, Label
+from swarmpy.security.operator_keys import NODE_KEY
+from swarmpy.security.passphrase import key_of
+from swarmpy.security.sealed import Seal
+
+NODE_RING_FILE: Final = "node-keys.pb"
+PASSPHRASE_FILE: Final = "SWARMPY_PASSPHRASE"  # noqa: S105  names a variable
+MODE_OF_OTHERS: Final = 0o077
+
+
+def find_seal(state_dir: Path, node_id: str) -> Seal | None:
+    """Return the seal of a node's files, or None if its key is not available to this process.
+
+    Raises:
+        SwarmPyError: the key or the key ring exists but cannot be used.
+    """
+    path = state_dir / NODE_RING_FILE
+    try:
+        data = path.read_bytes()
+    except OSError:
+        return None
+    ring = ClosedRing.parse(path, data, node_id=node_id, purpose="node")
+    key = _find_key(ring.label)
+    return None if key is None else Seal(ring.open(key), node_id, random.SystemRandom())
+
+
+def _find_key(label: Label) -> bytes | None:
+    kind, _, path = label.source.partition(":")
+    if kind == "file":
+        return key_in_file(Path(path))
+    if kind == "systemd":
+        return systemd_credential.passed() or systemd_credential.decrypted()
+    if kind == "keyring":
+        return kernel_keyring.find(keyring_description(label.node_id))
+    if kind == "passphrase" and (passphrase := passphrase_of_file()) is not None:
+        return key_of(passphrase, label.salt, label.scrypt_log_n)
+    return None
+
+
+def keyring_description(node_id: str) -> str:
+    """Return the name of a node's key in the kernel keyring."""
+    return f"swarmpy:{node_id}"
+
+
+def key_in_file(path: Path) -> bytes:
+    """Return the node key in a file. Raises WrongState, PermissionDenied or InvalidInput."""
+    try:
+        mode, text = path.stat().st_mode, path.read_bytes()
+    except OSError as error:
+        raise WrongState(
+            f"the key that opens this node's files cannot be read: {path}: {error.strerror}",
+            remedy="put the file back, or take this node out of the swarm and join it anew",
+        ) from error
+    if mode & MODE_OF_OTHERS:
+        raise PermissionDenied(f"{path} may be read by others", remedy=f"chmod 600 {path}")
+    return NODE_KEY.parse(text.decode(errors="replace"))
+
+
+def passphrase_of_file() -> str | None:
+    """Return what the file that SWARMPY_PASSPHRASE names holds; None when it names none."""
+    path = os.environ.get(PASSPHRASE_FILE, "")
+    if not path:
+        return None
+    try:
+        return Path(path).read_text(encoding="utf-8").rstrip("\n")
+    except (OSError, UnicodeDecodeError) as error:
+        raise InvalidInput(
+            f"{PASSPHRASE_FILE} names {path}, which cannot be read: {error}",
+            remedy="name a file that holds the passphrase",
+        ) from error
