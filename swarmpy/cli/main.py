@@ -26,6 +26,7 @@ COMMANDS = {
     "cluster": "The swarm itself: inspect, autolock, gossip's pace.",
     "dev": "Run a whole swarm on this machine, to try things.",
     "token": "The right to join: create, list, revoke.",
+    "credential": "Credentials of accounts: list, revoke.",
     "node": "Machines: list, inspect, label, drain, promote.",
     "stack": "Stacks: deploy a manifest, list, remove.",
     "service": "Services: create, scale, update, roll back, logs.",

@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import CertifyAccountRequest, CheckAccessRequest, CheckAccessResponse
+from swarmpy.pb.control_pb2 import (
+    AccountCredential,
+    CertifyAccountRequest,
+    CheckAccessRequest,
+    CheckAccessResponse,
+    ListCredentialsRequest,
+    RevokeCredentialRequest,
+)
 
 if TYPE_CHECKING:
     from swarmpy.security.node_identity import NodeIdentity
@@ -37,3 +44,24 @@ class AccountCalls(Calls):
         """Say whether an account may do something, and who it is; without one, whoever asks."""
         request = CheckAccessRequest(account=account, question=question)
         return await self._connection.read(lambda c: c.CheckAccess, request)
+
+    async def credentials(self, account: str = "") -> list[AccountCredential]:
+        """Return the unexpired credentials of one account, or of all, including revoked ones."""
+        request = ListCredentialsRequest(account=account)
+        return list((await self._connection.read(lambda c: c.ListCredentials, request)).credentials)
+
+    async def revoke_credential(
+        self, credential_id: str = "", *, account: str = "", certificate_pem: bytes = b""
+    ) -> AccountCredential:
+        """Revoke one credential, named by its id (or a unique prefix) or by its certificate.
+
+        A credential without a record needs its certificate, or its whole id and `account`.
+
+        Raises:
+            NotFound: there is no such credential or account.
+            WrongState: a manager runs a version that would ignore the revocation.
+        """
+        request = RevokeCredentialRequest(
+            id=credential_id, account=account, certificate_pem=certificate_pem
+        )
+        return await self._connection.write(lambda c: c.RevokeCredential, request)

@@ -234,6 +234,8 @@ class SyncClient:
 
     certify_account = _answered(Client.certify_account)
     check_access = _answered(Client.check_access)
+    credentials = _answered(Client.credentials)
+    revoke_credential = _answered(Client.revoke_credential)
     apply_objects = _answered(Client.apply_objects)
     delete_objects = _answered(Client.delete_objects)
 

@@ -386,6 +386,16 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CheckAccessRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.CheckAccessResponse.FromString,
                 _registered_method=True)
+        self.ListCredentials = channel.unary_unary(
+                '/swarmpy.v1.Control/ListCredentials',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.ListCredentialsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.ListCredentialsResponse.FromString,
+                _registered_method=True)
+        self.RevokeCredential = channel.unary_unary(
+                '/swarmpy.v1.Control/RevokeCredential',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.AccountCredential.FromString,
+                _registered_method=True)
         self.ListRoutes = channel.unary_unary(
                 '/swarmpy.v1.Control/ListRoutes',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ListRoutesRequest.SerializeToString,
@@ -855,7 +865,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CertifyAccount(self, request, context):
-        """Makes the certificate with which an account speaks to managers. It ends; it is not stored.
+        """Makes the certificate with which an account speaks to managers. Its serial number is recorded.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -863,6 +873,19 @@ class ControlServicer:
 
     def CheckAccess(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListCredentials(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RevokeCredential(self, request, context):
+        """Refuses one certificate of an account from now on, and ends its open streams.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1286,6 +1309,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CheckAccess,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.CheckAccessRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.CheckAccessResponse.SerializeToString,
+            ),
+            'ListCredentials': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListCredentials,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.ListCredentialsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.ListCredentialsResponse.SerializeToString,
+            ),
+            'RevokeCredential': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevokeCredential,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.AccountCredential.SerializeToString,
             ),
             'ListRoutes': grpc.unary_unary_rpc_method_handler(
                     servicer.ListRoutes,
@@ -3228,6 +3261,60 @@ class Control:
             '/swarmpy.v1.Control/CheckAccess',
             swarmpy_dot_pb_dot_control__pb2.CheckAccessRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.CheckAccessResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListCredentials(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListCredentials',
+            swarmpy_dot_pb_dot_control__pb2.ListCredentialsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.ListCredentialsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RevokeCredential(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RevokeCredential',
+            swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.AccountCredential.FromString,
             options,
             channel_credentials,
             insecure,

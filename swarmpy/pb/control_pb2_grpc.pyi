@@ -109,8 +109,11 @@ class ControlStub:
     DeleteObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]
     """Removes objects of any stacks at once, all or none."""
     CertifyAccount: _grpc.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]
-    """Makes the certificate with which an account speaks to managers. It ends; it is not stored."""
+    """Makes the certificate with which an account speaks to managers. Its serial number is recorded."""
     CheckAccess: _grpc.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]
+    ListCredentials: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]
+    RevokeCredential: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]
+    """Refuses one certificate of an account from now on, and ends its open streams."""
     ListRoutes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRoutesRequest, _control_pb2.ListRoutesResponse]
     GetRoute: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]
     GetIngress: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]
@@ -207,8 +210,11 @@ class ControlAsyncStub(ControlStub):
     DeleteObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]  # type: ignore[assignment]
     """Removes objects of any stacks at once, all or none."""
     CertifyAccount: _aio.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]  # type: ignore[assignment]
-    """Makes the certificate with which an account speaks to managers. It ends; it is not stored."""
+    """Makes the certificate with which an account speaks to managers. Its serial number is recorded."""
     CheckAccess: _aio.UnaryUnaryMultiCallable[_control_pb2.CheckAccessRequest, _control_pb2.CheckAccessResponse]  # type: ignore[assignment]
+    ListCredentials: _aio.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]  # type: ignore[assignment]
+    RevokeCredential: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]  # type: ignore[assignment]
+    """Refuses one certificate of an account from now on, and ends its open streams."""
     ListRoutes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRoutesRequest, _control_pb2.ListRoutesResponse]  # type: ignore[assignment]
     GetRoute: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]  # type: ignore[assignment]
     GetIngress: _aio.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]  # type: ignore[assignment]
@@ -716,7 +722,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.CertifyAccountRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.CertifyAccountResponse, _abc.Awaitable[_control_pb2.CertifyAccountResponse]]:
-        """Makes the certificate with which an account speaks to managers. It ends; it is not stored."""
+        """Makes the certificate with which an account speaks to managers. Its serial number is recorded."""
 
     @_abc_1.abstractmethod
     def CheckAccess(
@@ -724,6 +730,21 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.CheckAccessRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.CheckAccessResponse, _abc.Awaitable[_control_pb2.CheckAccessResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListCredentials(
+        self,
+        request: _control_pb2.ListCredentialsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ListCredentialsResponse, _abc.Awaitable[_control_pb2.ListCredentialsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RevokeCredential(
+        self,
+        request: _control_pb2.RevokeCredentialRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.AccountCredential, _abc.Awaitable[_control_pb2.AccountCredential]]:
+        """Refuses one certificate of an account from now on, and ends its open streams."""
 
     @_abc_1.abstractmethod
     def ListRoutes(

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 from cryptography import x509
 
+from swarmpy.core.credentials import credential_id
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -18,6 +19,21 @@ from swarmpy.pb.types_pb2 import (
     NodeRole,
 )
 from swarmpy.security.certificates import read_certificate, subject_of
+
+
+class PeerCertificate(NamedTuple):
+    """What decides whether a caller's certificate is still accepted. Empty fields are unknown."""
+
+    account_id: str = ""
+    serial: str = ""
+
+    def encode(self) -> str:
+        """Return the form that is passed in call metadata."""
+        return "/".join(self)
+
+    @classmethod
+    def decode(cls, text: str) -> PeerCertificate:
+        return cls(*text.split("/")[: len(cls._fields)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +47,7 @@ class Peer:
     local: bool = False
     account_id: str = ""
     """Of somebody who is no node, and may do what the roles of this account allow."""
+    certificate: PeerCertificate = field(default_factory=PeerCertificate, compare=False)
 
     @property
     def is_manager(self) -> bool:
@@ -68,7 +85,8 @@ def peer_of_certificate(certificate: x509.Certificate) -> Peer:
     """Return the node, or the account, of a certificate whose signature TLS has checked."""
     subject = subject_of(certificate)
     if subject.role == NODE_ROLE_UNSPECIFIED:
-        return account_peer(subject.node_id, subject.cluster_id)
+        shown = PeerCertificate(subject.node_id, credential_id(certificate.serial_number))
+        return replace(account_peer(subject.node_id, subject.cluster_id), certificate=shown)
     return Peer(subject.node_id, subject.role, subject.cluster_id)
 
 

@@ -48,6 +48,14 @@ class FakeObjects(FakeSwarm):
             certificate_pem=certificate_pem, ca_certificate_pem=authority.ca_certificate_pem
         )
 
+    async def ListCredentials(self, request: Any, context: Any) -> api.ListCredentialsResponse:
+        self.called("ListCredentials")
+        return api.ListCredentialsResponse(credentials=[{"user": request.account}])
+
+    async def RevokeCredential(self, request: Any, context: Any) -> api.AccountCredential:
+        self.called("RevokeCredential")
+        return api.AccountCredential(credential={"id": request.id, "revoked_at_ms": 1})
+
     async def CheckAccess(self, request: Any, context: Any) -> api.CheckAccessResponse:
         self.called("CheckAccess")
         return api.CheckAccessResponse(

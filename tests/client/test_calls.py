@@ -95,6 +95,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     control.put("accounts", Account(spec=AccountSpec(name="blog_writer")))
     assert (await client.certify_account("blog_writer")).pem.count(b"BEGIN CERTIFICATE") == 2
     assert (await client.check_access()).allowed
+    assert [one.user for one in await client.credentials("blog:writer")] == ["blog:writer"]
+    assert (await client.revoke_credential("3f")).credential.id == "3f"
     gone = await client.delete_objects([ObjectName(kind="service", name="blog_web")])
     assert [change.action for change in gone] == ["removed"]
     assert [piece async for piece in client.logs("shop_web")]

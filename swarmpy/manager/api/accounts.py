@@ -2,17 +2,37 @@
 
 from __future__ import annotations
 
+from cryptography import x509
+
 from swarmpy.core.access import allows, rule_for
-from swarmpy.errors import InvalidInput
+from swarmpy.core.credentials import (
+    ID_DIGITS,
+    SHORTEST_SERIAL_DIGITS,
+    credential_id,
+    parse_id,
+    unexpired,
+    with_issued,
+    with_revoked,
+)
+from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.rights import find_account, rights_of
 from swarmpy.manager.seat import Seat
+from swarmpy.manager.upgraded import require_upgraded
 from swarmpy.pb.control_pb2 import (
+    AccountCredential,
     CertifyAccountRequest,
     CertifyAccountResponse,
     CheckAccessRequest,
     CheckAccessResponse,
+    ListCredentialsRequest,
+    ListCredentialsResponse,
+    RevokeCredentialRequest,
 )
+from swarmpy.pb.objects_pb2 import Account, Credential
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
+from swarmpy.security.certificates import CLOCK_SKEW_S, read_certificate, subject_of
+from swarmpy.store.editor import Editor
+from swarmpy.store.view import View
 
 TTL_S = 3600.0
 TTL_MAX_S = 365 * 86400.0
@@ -23,20 +43,27 @@ class Accounts:
         self._seat = seat
 
     async def certify_account(self, request: CertifyAccountRequest) -> CertifyAccountResponse:
-        """Sign what an account shows to managers. It is good until it ends, or the account goes."""
+        """Sign what an account shows to managers. It is recorded so that it can be revoked."""
         view = await self._seat.read()
         ttl_s = request.ttl_s or TTL_S
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
-        authority = self._seat.authority()
+        authority, account_id = self._seat.authority(), find_account(view, request.account).id
         certificate_pem = authority.sign(
             request.csr_pem,
-            node_id=find_account(view, request.account).id,
+            node_id=account_id,
             role=NODE_ROLE_UNSPECIFIED,
             cluster_id=view.cluster.id,
             ttl_s=ttl_s,
             now_s=self._seat.clock.now(),
         )
+        record = _record_of(read_certificate(certificate_pem))
+
+        def decide(tx: Editor) -> None:
+            records = tx.view.accounts.get(account_id).credentials
+            _store(tx, account_id, with_issued(records, record, self._seat.now_ms))
+
+        await self._seat.write(decide)
         return CertifyAccountResponse(
             certificate_pem=certificate_pem, ca_certificate_pem=authority.ca_certificate_pem
         )
@@ -50,3 +77,91 @@ class Accounts:
         allowed = allows(rights.grants, request.question)
         missing = "" if allowed else rule_for(request.question)
         return CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
+
+    async def list_credentials(self, request: ListCredentialsRequest) -> ListCredentialsResponse:
+        """List the recorded credentials that have not expired, including revoked ones."""
+        view = await self._seat.read()
+        accounts = [find_account(view, request.account)] if request.account else view.accounts
+        listed = ListCredentialsResponse()
+        for account in sorted(accounts, key=lambda one: one.spec.name):
+            listed.credentials.extend(
+                _described(view, account, unexpired(account.credentials, self._seat.now_ms))
+            )
+        return listed
+
+    async def revoke_credential(self, request: RevokeCredentialRequest) -> AccountCredential:
+        """Revoke one credential. Revoking it again changes nothing."""
+        await self._seat.read()
+
+        def decide(tx: Editor) -> AccountCredential:
+            view, now_ms = tx.view, self._seat.now_ms
+            account, found = _find_credential(view, request, now_ms)
+            require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
+            record = Credential(revoked_at_ms=now_ms)
+            record.MergeFrom(found)  # an earlier time of revocation stays
+            _store(tx, account.id, with_revoked(account.credentials, record, now_ms))
+            return _described(view, account, [record])[0]
+
+        return await self._seat.write(decide)
+
+
+def _find_credential(
+    view: View, request: RevokeCredentialRequest, now_ms: int
+) -> tuple[Account, Credential]:
+    """Return the account and the record that a request names; the record may be a new one."""
+    if request.certificate_pem:
+        if request.id or request.account:
+            raise InvalidInput("give either a certificate, or an id and its account")
+        certificate = read_certificate(request.certificate_pem)
+        subject = subject_of(certificate)
+        account = view.accounts.find(subject.node_id)
+        if account is None:
+            raise NotFound(
+                "this certificate belongs to no account of this swarm",
+                remedy="a deleted account needs no revocation; for a node: swarmpy node rm",
+            )
+        record = _record_of(certificate)
+        return account, next((one for one in account.credentials if one.id == record.id), record)
+    digits = parse_id(request.id)
+    serial = digits.zfill(ID_DIGITS)
+    accounts = [find_account(view, request.account)] if request.account else list(view.accounts)
+    found = [
+        (account, one)
+        for account in view.accounts
+        for one in unexpired(account.credentials, now_ms)
+        if one.id == serial or (one.id.startswith(digits) and account in accounts)
+    ]
+    if len(found) > 1:
+        raise InvalidInput(
+            f"{len(found)} credential ids begin with {digits}", remedy="give more digits"
+        )
+    if found and found[0][0] not in accounts:
+        raise InvalidInput(f"credential {serial} belongs to another account than {request.account}")
+    if found:
+        return found[0]
+    if not request.account or len(digits) < SHORTEST_SERIAL_DIGITS:
+        raise NotFound(
+            f"there is no record of credential {digits}",
+            remedy="see swarmpy credential ls; for one without a record, give its file, or its "
+            "whole serial number and --account",
+        )
+    return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
+
+
+def _record_of(certificate: x509.Certificate) -> Credential:
+    return Credential(
+        id=credential_id(certificate.serial_number),
+        issued_at_ms=int(certificate.not_valid_before_utc.timestamp() + CLOCK_SKEW_S) * 1000,
+        expires_at_ms=int(certificate.not_valid_after_utc.timestamp()) * 1000,
+    )
+
+
+def _store(tx: Editor, account_id: str, records: list[Credential]) -> None:
+    with tx.accounts.edit(account_id) as account:
+        del account.credentials[:]
+        account.credentials.extend(records)
+
+
+def _described(view: View, account: Account, records: list[Credential]) -> list[AccountCredential]:
+    user = rights_of(view, account).user
+    return [AccountCredential(account_id=account.id, user=user, credential=one) for one in records]

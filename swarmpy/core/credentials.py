@@ -1,0 +1,74 @@
+"""The records of an account's credentials: which are kept, and which are revoked."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.pb.objects_pb2 import Account, Credential
+
+ID_DIGITS: Final = 40
+"""A serial number has at most 20 bytes (RFC 5280)."""
+SHORTEST_SERIAL_DIGITS: Final = 32
+"""Serial numbers are 159 random bits, so anything shorter is a prefix or a typing error."""
+ACTIVE_MAX: Final = 256
+REVOKED_MAX: Final = 1024
+
+
+def credential_id(serial_number: int) -> str:
+    return f"{serial_number:0{ID_DIGITS}x}"
+
+
+def parse_id(text: str) -> str:
+    """Normalize a serial number or a prefix of one, also as OpenSSL prints it.
+
+    Raises:
+        InvalidInput: it is not hexadecimal.
+    """
+    digits = text.strip().lower().removeprefix("serial=").replace(":", "")
+    if not re.fullmatch(f"[0-9a-f]{{1,{ID_DIGITS}}}", digits):
+        raise InvalidInput(
+            f"invalid credential id {text[:100]!r}: expected up to {ID_DIGITS} hex digits",
+            remedy="swarmpy credential ls shows the ids",
+        )
+    return digits
+
+
+def unexpired(records: Iterable[Credential], now_ms: int) -> list[Credential]:
+    return [one for one in records if one.expires_at_ms >= now_ms]
+
+
+def is_revoked(account: Account, serial: str) -> bool:
+    return any(one.id == serial and one.revoked_at_ms for one in account.credentials)
+
+
+def with_issued(records: Iterable[Credential], new: Credential, now_ms: int) -> list[Credential]:
+    """Return the records with a new one.
+
+    Past the limit, the record that expires first is dropped. Its certificate stays valid, and
+    can be revoked by serial number. A revocation is never dropped before it expires.
+    """
+    kept = unexpired(records, now_ms)
+    active = [one for one in kept if not one.revoked_at_ms]
+    if len(active) >= ACTIVE_MAX:
+        kept.remove(min(active, key=lambda one: one.expires_at_ms))
+    return [*kept, new]
+
+
+def with_revoked(
+    records: Iterable[Credential], revoked: Credential, now_ms: int
+) -> list[Credential]:
+    """Return the records with `revoked` in place of the one with its id, or added.
+
+    Raises:
+        WrongState: the account has too many revoked credentials.
+    """
+    kept = {one.id: one for one in unexpired(records, now_ms)} | {revoked.id: revoked}
+    if sum(bool(one.revoked_at_ms) for one in kept.values()) > REVOKED_MAX:
+        raise WrongState(
+            f"this account already has {REVOKED_MAX} revoked credentials that have not expired",
+            remedy="delete the account and create it again, which invalidates all its credentials",
+        )
+    return list(kept.values())

@@ -1,0 +1,125 @@
+"""Single credentials of an account are recorded, listed and revoked."""
+
+import pytest
+
+from swarmpy.core.credentials import ACTIVE_MAX, REVOKED_MAX, with_issued, with_revoked
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.manager.api.accounts import Accounts
+from swarmpy.manager.credential_check import FOR_CREDENTIAL, certificate_of, require_valid
+from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.objects_pb2 import Account, Credential
+from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
+from swarmpy.rpc.peer import peer_of_certificate
+from swarmpy.security.certificates import new_key_and_csr, read_certificate
+from tests.manager.one_manager import leading_seat, manager_peer, put
+
+
+async def set_protocols(seat, protocols):
+    async with seat.store.update() as tx:
+        with tx.nodes.edit("m1") as node:
+            del node.description.protocols[:]
+            node.description.protocols.extend(protocols)
+
+
+@pytest.fixture
+async def seat():
+    made = await leading_seat()
+    await put(made.store, accounts=[Account(id=name, spec={"name": name}) for name in ("ci", "qa")])
+    await set_protocols(made, to_wire(SUPPORTED))
+    return made
+
+
+def peer_of(pem):
+    return peer_of_certificate(read_certificate(pem))
+
+
+async def issue(seat):
+    request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
+    return peer_of((await Accounts(seat).certify_account(request)).certificate_pem).certificate
+
+
+async def revoke(seat, **fields):
+    return await Accounts(seat).revoke_credential(api.RevokeCredentialRequest(**fields))
+
+
+async def listed(seat):
+    answer = await Accounts(seat).list_credentials(api.ListCredentialsRequest())
+    return {one.credential.id: bool(one.credential.revoked_at_ms) for one in answer.credentials}
+
+
+async def test_only_the_revoked_credential_is_refused_and_records_expire(seat):
+    first, second = await issue(seat), await issue(seat)
+    revoked = await revoke(seat, id=first.serial[:10].upper())
+    await seat.clock.advance(5)
+    assert await revoke(seat, id=first.serial) == revoked
+    assert await listed(seat) == {first.serial: True, second.serial: False}
+    require_valid(seat.store.view, second)
+    with pytest.raises(PermissionDenied, match="was revoked"):
+        require_valid(seat.store.view, first)
+    await seat.clock.advance(3601)
+    assert await listed(seat) == {}
+    third = await issue(seat)
+    assert [one.id for one in seat.store.view.accounts.get("ci").credentials] == [third.serial]
+
+
+@pytest.mark.parametrize("by_file", [True, False])
+async def test_a_credential_without_a_record_works_until_it_is_revoked(seat, by_file):
+    pem = seat.authority().sign(
+        new_key_and_csr()[1],
+        node_id="ci",
+        role=NODE_ROLE_UNSPECIFIED,
+        cluster_id="c1",
+        ttl_s=60,
+        now_s=seat.clock.now(),
+    )
+    shown = peer_of(pem).certificate
+    require_valid(seat.store.view, shown)
+    by_serial = {"id": "serial=" + shown.serial.lstrip("0").upper(), "account": "ci"}
+    await revoke(seat, **({"certificate_pem": pem} if by_file else by_serial))
+    with pytest.raises(PermissionDenied):
+        require_valid(seat.store.view, shown)
+
+
+async def test_a_wrong_request_revokes_nothing(seat):
+    shown = await issue(seat)
+    for fields, error in [
+        ({}, InvalidInput),
+        ({"id": "xyz"}, InvalidInput),
+        ({"id": "f" * 40}, NotFound),
+        ({"id": "ffff", "account": "ci"}, NotFound),
+        ({"id": shown.serial, "account": "qa"}, InvalidInput),
+        ({"certificate_pem": b"nonsense"}, InvalidInput),
+    ]:
+        with pytest.raises(error):
+            await revoke(seat, **fields)
+    await set_protocols(seat, [])
+    with pytest.raises(WrongState, match=r"older version.*m1"):
+        await revoke(seat, id=shown.serial)
+    assert await listed(seat) == {shown.serial: False}
+
+
+async def test_an_older_follower_does_not_bypass_a_revocation(seat):
+    unknown = certificate_of(manager_peer("m2"), {}, "ci")
+    require_valid(seat.store.view, unknown)
+    await revoke(seat, id=(await issue(seat)).serial)
+    with pytest.raises(PermissionDenied, match="older version"):
+        require_valid(seat.store.view, unknown)
+
+
+async def test_only_managers_may_name_another_credential(seat):
+    request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
+    peer = peer_of((await Accounts(seat).certify_account(request)).certificate_pem)
+    other = await issue(seat)
+    metadata = {FOR_CREDENTIAL: other.encode()}
+    assert certificate_of(peer, metadata, "ci") == peer.certificate != other
+    assert certificate_of(manager_peer("m2"), metadata, "ci") == other
+
+
+def test_records_are_bounded_and_revocations_are_never_evicted():
+    revoked = [Credential(id=f"r{n}", expires_at_ms=5, revoked_at_ms=1) for n in range(REVOKED_MAX)]
+    active = [Credential(id=f"a{n}", expires_at_ms=10 + n) for n in range(ACTIVE_MAX)]
+    new = Credential(id="new", expires_at_ms=9)
+    assert with_issued([*revoked, *active], new, 2) == [*revoked, *active[1:], new]
+    with pytest.raises(WrongState, match="delete the account"):
+        with_revoked(revoked, Credential(id="x", expires_at_ms=9, revoked_at_ms=2), 2)
