@@ -18,7 +18,9 @@ from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.side_loop import SideLoop
+from swarmpy.manager.credential_check import FOR_CREDENTIAL
 from swarmpy.manager.forwarding import FOR_ACCOUNT
+from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.seams import Clock
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.tls_context import server_context
@@ -63,8 +65,9 @@ async def _serve(
 ) -> None:
     from swarmpy.facade.kubernetes.api.for_accounts import ForAccounts, serve  # noqa: PLC0415
 
-    def client_of(account_id: str) -> Client:
-        here, metadata = f"unix:{settings.socket_path}", [(FOR_ACCOUNT, account_id)]
+    def client_of(certificate: PeerCertificate) -> Client:
+        here = f"unix:{settings.socket_path}"
+        metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
         return Client(Connection([here], dial_local, metadata=metadata))
 
     await serve(listening, _context(identity), ForAccounts(client_of, clock.now))

@@ -14,11 +14,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
 import grpc
 
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.manager.credential_check import (
+    FOR_CREDENTIAL,
+    certificate_of,
+    require_valid,
+    while_valid,
+)
 from swarmpy.manager.leash import until_first_ends
 from swarmpy.manager.permission import require_control
 from swarmpy.manager.rights import let_in
@@ -87,13 +94,17 @@ class ControlGate:
             account_id = peer.account_id
             if peer.is_manager:
                 account_id = str(said.get(FOR_ACCOUNT, ""))
+            certificate = certificate_of(peer, said, account_id)
             try:
                 if leader != HERE:
-                    return await self._forward(method, leader, request, caller, context, account_id)
+                    on_behalf = (FOR_ACCOUNT, account_id), (FOR_CREDENTIAL, certificate.encode())
+                    return await self._forward(method, leader, request, caller, context, on_behalf)
+                require_valid(self._seat.store.view, certificate)
                 send: Send = caller.send
                 if account_id:
                     request, send = await let_in(self._seat, account_id, method, request, send)
-                return await self._answer_here(method, request, send, caller)
+                answer = partial(self._answer_here, method, request, send, caller)
+                return await while_valid(self._seat, certificate, method, answer)
             except NotLeader:
                 done = caller.was_answered or method.streams_request or not may_forward
                 if done or self._seat.clock.monotonic() >= give_up_at:
@@ -148,13 +159,13 @@ class ControlGate:
         request: Any,
         caller: Caller,
         context: Context,
-        account_id: str,
+        on_behalf: tuple[tuple[str, str], ...],
     ) -> bytes | None:
         leader_id = self._seat.consensus.leadership.leader_id
         make = await self._multicallable(method, leader)
         call = make(
             request,
-            metadata=((FORWARDED, self._seat.node_id), (FOR_ACCOUNT, account_id)),
+            metadata=((FORWARDED, self._seat.node_id), *on_behalf),
             timeout=context.time_remaining(),
         )
         result: bytes | None = None

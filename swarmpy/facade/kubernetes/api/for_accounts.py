@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections import defaultdict
 from collections.abc import Callable
 
 import uvicorn
@@ -15,9 +16,10 @@ from starlette.types import Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from swarmpy.client.client import Client
+from swarmpy.facade.kubernetes.api.last_applied import LastApplied
 from swarmpy.facade.kubernetes.api.server import Api
 from swarmpy.facade.kubernetes.api.status import failure
-from swarmpy.rpc.peer import peer_of_certificate
+from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 
 CERTIFICATE = "swarmpy.certificate"
 CALLS_AT_ONCE = 500
@@ -27,28 +29,38 @@ FAREWELL_S = 1
 
 
 class ForAccounts:
-    """An ASGI app that is one `Api` for each account."""
+    """An ASGI app that is one `Api` for each credential."""
 
-    def __init__(self, client_of: Callable[[str], Client], now_s: Callable[[], float]) -> None:
-        """`client_of` returns a client that has the rights of the account of this id."""
+    def __init__(
+        self, client_of: Callable[[PeerCertificate], Client], now_s: Callable[[], float]
+    ) -> None:
+        """`client_of` returns a client that has the rights of this certificate's account."""
         self._client_of = client_of
         self._now_s = now_s
-        self._apps: dict[str, tuple[Client, Starlette]] = {}
+        self._apps: dict[x509.Certificate, tuple[Client, Starlette]] = {}
+        self._applied: defaultdict[str, LastApplied] = defaultdict(LastApplied)
+        """By account: a new credential continues where the previous one stopped."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        shown: bytes | None = scope["state"].get(CERTIFICATE)
-        account_id = ""
-        if shown is not None:
-            account_id = peer_of_certificate(x509.load_der_x509_certificate(shown)).account_id
-        if not account_id:
+        der: bytes | None = scope["state"].get(CERTIFICATE)
+        shown = None if der is None else x509.load_der_x509_certificate(der)
+        if shown is None or not peer_of_certificate(shown).account_id or self._has_expired(shown):
             why = "show the certificate of an account: kubectl create token NAME --kubeconfig"
             refusal = JSONResponse(failure(401, "Unauthorized", why), 401)
             await refusal(scope, receive, send)
             return
-        if account_id not in self._apps:
-            client = self._client_of(account_id)
-            self._apps[account_id] = client, Api(client, self._now_s).app(hosts=["*"])
-        await self._apps[account_id][1](scope, receive, send)
+        if shown not in self._apps:
+            peer = peer_of_certificate(shown)
+            client = self._client_of(peer.certificate)
+            api = Api(client, self._now_s, self._applied[peer.account_id])
+            self._apps[shown] = client, api.app(hosts=["*"])
+        app = self._apps[shown][1]
+        for expired in [self._apps.pop(one) for one in list(self._apps) if self._has_expired(one)]:
+            await expired[0].close()
+        await app(scope, receive, send)
+
+    def _has_expired(self, certificate: x509.Certificate) -> bool:
+        return certificate.not_valid_after_utc.timestamp() < self._now_s()
 
     async def close(self) -> None:
         for client, _ in self._apps.values():

@@ -59,12 +59,14 @@ OLD_SCHEMA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 class Api:
     """What one client sees and may do, in Kubernetes' words."""
 
-    def __init__(self, client: Client, now_s: Callable[[], float]) -> None:
+    def __init__(
+        self, client: Client, now_s: Callable[[], float], applied: LastApplied | None = None
+    ) -> None:
         """`now_s` returns seconds since the Unix epoch."""
         self._client = client
         self._now_s = now_s
         self._listings = Listings()
-        self._applied = LastApplied()
+        self._applied = LastApplied() if applied is None else applied
 
     def app(self, hosts: Sequence[str] = HERE) -> Starlette:
         """Return what an ASGI server serves to those who call it by one of these names."""
