@@ -11,7 +11,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli import render, when
-from swarmpy.cli.arguments import duration_s
 from swarmpy.core.tell import task_name
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.control_pb2 import LogsResponse
@@ -60,7 +59,7 @@ class LogFlags:
 
 def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFlags) -> None:
     """Print the lines of `ref`, whose tasks are `tasks`; warnings go to stderr."""
-    since_ms = _since_ms(flags.since) if flags.since else 0
+    since_ms = when.past_ms(flags.since) if flags.since else 0
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}
     if not flags.no_resolve:
@@ -88,11 +87,6 @@ def _resolve(
         if line.node_id not in hosts:
             hosts[line.node_id] = client.node(line.node_id).description.hostname
         names[line.task_id] = task_name(client.task(line.task_id), hosts)
-
-
-def _since_ms(text: str) -> int:
-    is_moment = "-" in text
-    return when.parse(text) if is_moment else when.now_ms() - int(duration_s(text) * 1000)
 
 
 def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -> str:

@@ -43,6 +43,7 @@ COMMANDS = {
     "rebalance": "Move tasks to where they had better run.",
     "why": "Say why a service or task is where it is, or nowhere.",
     "events": "Show what happened.",
+    "audit": "Search the audit log: who changed what, and what was denied.",
     "ui": "Show the swarm in a browser.",
     "doctor": "Check this machine, and say how to mend it.",
     "swarm": "init, join, join-token and others again, where Docker has them.",

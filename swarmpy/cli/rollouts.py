@@ -42,6 +42,7 @@ _REVISION_COLUMNS: Columns[Revision] = {
     "IMAGE": lambda row: ", ".join(one.image for one in row.spec.task.containers),
     "REASON": lambda row: row.reason,
     "AGE": lambda row: when.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
 }
 
 

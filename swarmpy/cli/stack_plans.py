@@ -95,6 +95,7 @@ _COLUMNS: Columns[StackRevision] = {
     "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
     "REASON": lambda row: row.reason,
     "AGE": lambda row: when.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
     "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
     "MESSAGE": lambda row: row.outcome_message,
 }

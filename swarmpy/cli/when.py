@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 import typer
 
+from swarmpy.cli.arguments import duration_s
 from swarmpy.daemon.clock import SystemClock
 
 _UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
@@ -47,6 +48,11 @@ def parse(text: str) -> int:
         return round(datetime.fromisoformat(text).timestamp() * 1000)
     except ValueError:
         raise typer.BadParameter(f"{text!r} is no time; write 2026-12-01T22:00Z") from None
+
+
+def past_ms(text: str) -> int:
+    """Return the time that an ISO 8601 time, or a duration before now such as "10m", stands for."""
+    return parse(text) if "-" in text else now_ms() - int(duration_s(text) * 1000)
 
 
 def moment(at_ms: int) -> str:

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
-from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.errors import PermissionDenied, WrongState
+from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
+from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.control_pb2 import (
     AccountCredential,
     CertifyAccountRequest,
@@ -39,11 +41,47 @@ class AccountCalls(Calls):
         return NodeIdentity.read(answer.certificate_pem, key_pem, answer.ca_certificate_pem)
 
     async def check_access(
-        self, question: AccessQuestion | None = None, *, account: str = ""
+        self, question: AccessQuestion | None = None, *, account: str = "", enforce: bool = False
     ) -> CheckAccessResponse:
-        """Say whether an account may do something, and who it is; without one, whoever asks."""
-        request = CheckAccessRequest(account=account, question=question)
-        return await self._connection.read(lambda c: c.CheckAccess, request)
+        """Return whether the caller, or `account`, may do something, and its user name.
+
+        Raises:
+            PermissionDenied: the caller may not impersonate `account`; or, with `enforce`, the
+                answer is no. The managers audit both.
+        """
+        request = CheckAccessRequest(account=account, question=question, enforce=enforce)
+        response = await self._connection.read(lambda c: c.CheckAccess, request)
+        if enforce and not response.allowed:  # older managers ignore the field
+            raise PermissionDenied(f"no role of {response.user} has {response.missing}")
+        return response
+
+    async def access_rules(self, namespace: str, *, account: str = "") -> list[AccessRule]:
+        """Return the rules that apply to the caller, or to `account`, in a namespace.
+
+        Raises:
+            WrongState: the managers are too old to list rules.
+        """
+        request = CheckAccessRequest(account=account, rules_in=namespace)
+        response = await self._connection.read(lambda c: c.CheckAccess, request)
+        if not response.HasField("rules"):
+            raise WrongState("the leader is too old to list rules", remedy="upgrade the managers")
+        return list(response.rules.rules)
+
+    async def require_impersonation(self, user: str) -> None:
+        """Check that the managers answer this context's calls as `user`.
+
+        Raises:
+            PermissionDenied: the caller may not impersonate the user.
+            WrongState: a manager is too old, and would run the calls as the caller.
+        """
+        if (await self.check_access()).user != user:
+            raise WrongState(
+                "the manager is too old to support impersonation", remedy="upgrade the managers"
+            )
+
+    async def audit_entries(self, query: AuditQuery | None = None) -> AuditEntries:
+        """Search the audit logs of all managers; by default for the newest 100 entries."""
+        return await self._connection.read(lambda c: c.ListAuditEntries, query or AuditQuery())
 
     async def credentials(self, account: str = "") -> list[AccountCredential]:
         """Return the unexpired credentials of one account, or of all, including revoked ones."""

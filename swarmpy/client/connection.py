@@ -29,7 +29,7 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.control_pb2 import ListNodesRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub
-from swarmpy.rpc import call_warnings
+from swarmpy.rpc import call_metadata, call_warnings
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire, leaves_outcome_open
 
 if TYPE_CHECKING:
@@ -87,12 +87,16 @@ class Connection:
         self._addresses = tuple(addresses)
         self._dial = dial
         self._patience_s = patience_s
-        self._metadata = tuple(metadata)
+        self._fixed_metadata = tuple(metadata)
         self._address = addresses[0]
         self._link: Link | None = None
         self._links: set[Link] = set()
         """The current link, and earlier ones that still carry calls."""
         self._reached = False
+
+    @property
+    def _metadata(self) -> call_metadata.Metadata:
+        return (*self._fixed_metadata, *call_metadata.current())
 
     # --- calls
 

@@ -18,6 +18,7 @@ from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
     LogsRequest,
     LogsResponse,
+    PortForwardFrame,
     RemovedRow,
     WatchBatch,
     WatchRequest,
@@ -215,6 +216,28 @@ class StreamCalls(Calls):
         async with aclosing(self._connection.converse(lambda c: c.Exec, frames)) as outputs:
             async for output in outputs:
                 yield output
+
+    async def port_forward(
+        self, ref: str, port: int, data: AsyncIterable[bytes]
+    ) -> AsyncGenerator[PortForwardFrame, None]:
+        """Send `data` over one TCP connection to a task's declared port, and yield what returns.
+
+        The first frame is empty and means that the connection is open.
+
+        Raises:
+            NotFound: there is no such task, or it does not declare the port.
+            WrongState: the leader is too old for this call.
+            Unavailable: the task does not accept the connection.
+        """
+
+        async def frames() -> AsyncIterator[PortForwardFrame]:
+            yield PortForwardFrame(task=ref, port=port)
+            async for piece in data:
+                yield PortForwardFrame(data=piece)
+
+        async with aclosing(self._connection.converse(lambda c: c.PortForward, frames)) as returned:
+            async for frame in returned:
+                yield frame
 
 
 async def _pieces(stdin: bytes | AsyncIterable[bytes]) -> AsyncIterator[bytes]:

@@ -238,6 +238,9 @@ class SyncClient:
 
     certify_account = _answered(Client.certify_account)
     check_access = _answered(Client.check_access)
+    access_rules = _answered(Client.access_rules)
+    require_impersonation = _answered(Client.require_impersonation)
+    audit_entries = _answered(Client.audit_entries)
     credentials = _answered(Client.credentials)
     revoke_credential = _answered(Client.revoke_credential)
     apply_objects = _answered(Client.apply_objects)
@@ -249,3 +252,4 @@ class SyncClient:
     watch = _iterated(Client.watch)
     logs = _iterated(Client.logs)
     exec = _iterated(Client.exec)
+    port_forward = _iterated(Client.port_forward)

@@ -5,7 +5,7 @@ Source: https://kubernetes.io/docs/reference/access-authn-authz/rbac/
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.resources import ACCESS, CORE, RESOURCES
@@ -19,6 +19,7 @@ USE = "use"
 USER = "system:serviceaccount:"
 """Begins the name by which Kubernetes calls an account: system:serviceaccount:NAMESPACE:NAME."""
 GROUP = "system:serviceaccounts"
+SUPERUSERS = "system:masters"
 
 _OF_SWARM = {"nodes", "persistentvolumes"}
 _SHARED = [
@@ -30,7 +31,7 @@ _EDIT = [
     AccessRule(
         verbs=[*READ, "create", "update", "patch", "delete"],
         groups=[ANY],
-        resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "*/scale"],
+        resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "pods/portforward", "*/scale"],
     ),
     AccessRule(verbs=[USE], groups=[ANY], resources=["networks", "registrycredentials"]),
 ]
@@ -56,18 +57,42 @@ def grants_to(
     user: str,
     bindings: Iterable[tuple[str, RoleBindingSpec]],
     roles: Mapping[str, Sequence[AccessRule]],
+    explicit_groups: Sequence[str] = (),
 ) -> list[Grant]:
     """Return what is granted to the account that Kubernetes calls `user`. Bindings come with their
     namespace, or "" for those of no stack; a binding to a role that is not there grants nothing.
+
+    As in Kubernetes' impersonation, `explicit_groups` replace the groups of a service account.
     """
-    namespace = user.removeprefix(USER).partition(":")[0]
-    groups = {GROUP, f"{GROUP}:{namespace}", "system:authenticated"}
+    groups = {*explicit_groups, "system:authenticated"}
+    if SUPERUSERS in groups:
+        return [Grant("", BUILT_IN["cluster-admin"])]
+    if not explicit_groups and (account := service_account(user)):
+        groups |= {GROUP, f"{GROUP}:{account[0]}"}
     known = {**BUILT_IN, **roles}
     return [
         Grant(where, known[binding.role])
         for where, binding in bindings
         if binding.role in known and (user in binding.users or groups & {*binding.groups})
     ]
+
+
+def service_account(user: str) -> tuple[str, str] | None:
+    """Return the namespace and name in a service account's user name; None for other users."""
+    namespace, _, name = user.removeprefix(USER).partition(":")
+    return (namespace, name) if user.startswith(USER) and namespace and name else None
+
+
+def needed_to_impersonate(user: str, groups: Iterable[str]) -> Iterator[AccessQuestion]:
+    """Yield the permissions that a caller needs in order to act as a user and as groups."""
+    if account := service_account(user):
+        namespace, name = account
+        yield AccessQuestion(
+            verb="impersonate", resource="serviceaccounts", namespace=namespace, name=name
+        )
+    else:
+        yield AccessQuestion(verb="impersonate", resource="users", name=user)
+    yield from (AccessQuestion(verb="impersonate", resource="groups", name=one) for one in groups)
 
 
 def allows(grants: Iterable[Grant], question: AccessQuestion) -> bool:

@@ -20,6 +20,7 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.side_loop import SideLoop
 from swarmpy.manager.credential_check import FOR_CREDENTIAL
 from swarmpy.manager.forwarding import FOR_ACCOUNT
+from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.seams import Clock
 from swarmpy.security.node_identity import NodeIdentity
@@ -31,7 +32,10 @@ PROTOCOL = "http/1.1"
 
 
 async def serve_kubernetes(
-    settings: Settings, identity: Callable[[], NodeIdentity], clock: Clock
+    settings: Settings,
+    identity: Callable[[], NodeIdentity],
+    clock: Clock,
+    audit: Callable[[AuditEntry], None],
 ) -> None:
     """Serve until cancelled; where no port is given, or it is taken, nothing is served."""
     host, port = settings.listen_address, settings.kubernetes_port
@@ -48,7 +52,7 @@ async def serve_kubernetes(
         await _until_somebody_calls(listening)
         side = SideLoop("kubernetes")
         async with side.running():
-            await side.run(_serve(listening, settings, identity, clock))
+            await side.run(_serve(listening, settings, identity, clock, audit))
 
 
 async def _until_somebody_calls(listening: socket.socket) -> None:
@@ -61,7 +65,11 @@ async def _until_somebody_calls(listening: socket.socket) -> None:
 
 
 async def _serve(
-    listening: socket.socket, settings: Settings, identity: Callable[[], NodeIdentity], clock: Clock
+    listening: socket.socket,
+    settings: Settings,
+    identity: Callable[[], NodeIdentity],
+    clock: Clock,
+    audit: Callable[[AuditEntry], None],
 ) -> None:
     from swarmpy.facade.kubernetes.api.for_accounts import ForAccounts, serve  # noqa: PLC0415
 
@@ -70,7 +78,7 @@ async def _serve(
         metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
         return Client(Connection([here], dial_local, metadata=metadata))
 
-    await serve(listening, _context(identity), ForAccounts(client_of, clock.now))
+    await serve(listening, _context(identity), ForAccounts(client_of, clock.now, audit))
 
 
 def _context(identity: Callable[[], NodeIdentity]) -> ssl.SSLContext:

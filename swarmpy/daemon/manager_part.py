@@ -30,6 +30,7 @@ from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
+from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
@@ -110,6 +111,7 @@ class ManagerPart:
         self._raft = ConsensusThread(self._node, self._side)
         self._store.connect(self._raft.propose)
         self._images = DockerImageResolver(settings.docker_host)
+        self._audit = AuditLog(settings.state_dir / "audit")
         self._manager = Manager(
             store=self._store,
             consensus=self._raft,
@@ -120,6 +122,7 @@ class ManagerPart:
             neighbours=self._neighbours,
             at_home=self._side.run_at_home,
             images=None if settings.runtime == "process" else self._images,
+            audit=self._audit,
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
@@ -140,6 +143,7 @@ class ManagerPart:
                 await self._take_part(founding)
         finally:
             self._port.close()
+            self._audit.close()
             self._images.close()
 
     async def _take_part(self, founding: Founding | None) -> None:
@@ -208,7 +212,9 @@ class ManagerPart:
             group.create_task(self._follow_removals(), name="removals")
             telling = tell_of_managers(self._neighbours, self._raft, self._settings.api_address)
             group.create_task(telling, name="gossip")
-            kubernetes = serve_kubernetes(self._settings, self._identity, self._clock)
+            kubernetes = serve_kubernetes(
+                self._settings, self._identity, self._clock, self._manager.record
+            )
             group.create_task(kubernetes, name="kubernetes")
             try:
                 await asyncio.Event().wait()

@@ -19,7 +19,9 @@ from typing import Any
 
 import grpc
 
+from swarmpy.core.audit import ADMINISTRATOR
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.manager.authorization.admission import ACTOR
 from swarmpy.manager.credential_check import (
     FOR_CREDENTIAL,
     certificate_of,
@@ -28,10 +30,12 @@ from swarmpy.manager.credential_check import (
 )
 from swarmpy.manager.leash import until_first_ends
 from swarmpy.manager.permission import require_control
-from swarmpy.manager.rights import let_in
+from swarmpy.manager.rights import Subject, let_in
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Behaviour, Caller, Context, Ground, Method, Send, answer_on
+from swarmpy.manager.upgraded import require_upgraded
 from swarmpy.rpc import call_warnings
+from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
 from swarmpy.rpc.errors_on_the_wire import error_of, leaves_outcome_open
 from swarmpy.rpc.peer import Peer
 from swarmpy.seams import Transport
@@ -41,6 +45,8 @@ FOR_ACCOUNT = "swarmpy-for-account"
 """For whom a call is made. Only those who may do everything are believed: other managers, which
 forward it, and whoever opens this one's socket. What accounts may do, and see, is up to the leader.
 """
+AUDITED = "swarmpy-audited"
+"""Set by a follower that records the call in its own audit log."""
 HERE = ""
 """Stands for this manager where an address of the leader is expected."""
 RETRY_S = 0.05
@@ -97,14 +103,21 @@ class ControlGate:
             if peer.is_manager:
                 account_id = str(said.get(FOR_ACCOUNT, ""))
             certificate = certificate_of(peer, said, account_id)
+            impersonated = impersonation_in(said)
             try:
                 if leader != HERE:
-                    on_behalf = (FOR_ACCOUNT, account_id), (FOR_CREDENTIAL, certificate.encode())
+                    on_behalf = (
+                        (FOR_ACCOUNT, account_id),
+                        (FOR_CREDENTIAL, certificate.encode()),
+                        *(() if impersonated is None else [self._passed_on(impersonated)]),
+                    )
                     return await self._forward(method, leader, request, caller, context, on_behalf)
                 require_valid(self._seat.store.view, certificate)
                 send: Send = caller.send
-                if account_id:
-                    request, send = await let_in(self._seat, account_id, method, request, send)
+                ACTOR.set(ADMINISTRATOR)
+                if account_id or impersonated:
+                    subject = Subject(account_id, impersonated)
+                    request, send = await let_in(self._seat, subject, method, request, send)
                 answer = partial(self._answer_here, method, request, send, caller)
                 return await while_valid(self._seat, certificate, method, answer)
             except NotLeader:
@@ -112,6 +125,12 @@ class ControlGate:
                 if done or self._seat.clock.monotonic() >= give_up_at:
                     raise
             await self._seat.clock.sleep(RETRY_S)
+
+    def _passed_on(self, impersonated: Impersonation) -> tuple[str, str]:
+        """Return the metadata for the leader. Raises WrongState if the leader would ignore it."""
+        leader = self._seat.store.view.nodes.find(self._seat.consensus.leadership.leader_id or "")
+        require_upgraded([] if leader is None else [leader], "impersonate a user")
+        return IMPERSONATE, impersonated.encode()
 
     async def _answer_here(
         self, method: Method, request: Any, send: Send, caller: Caller
@@ -167,7 +186,7 @@ class ControlGate:
         make = await self._multicallable(method, leader)
         call = make(
             request,
-            metadata=((FORWARDED, self._seat.node_id), *on_behalf),
+            metadata=((FORWARDED, self._seat.node_id), (AUDITED, "1"), *on_behalf),
             timeout=context.time_remaining(),
         )
         result: bytes | None = None

@@ -19,9 +19,11 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import structlog
 
+from swarmpy.core.audit import ANONYMOUS, conclude, printable
 from swarmpy.errors import NoLeader, PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.manager.enroll import Enrollment
 from swarmpy.manager.seat import Seat
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
@@ -117,12 +119,23 @@ class JoinServer:
         except SwarmPyError as error:
             if is_limited and not isinstance(error, Unavailable):
                 self._failed.note(host)
+            self._audit(host, request, "node", error)
             log.warning("join_refused", host=host, token=request.token_id, error=str(error))
             return JoinResponse(
                 error=error.message, remedy=error.remedy, error_class=type(error).__name__
             )
+        self._audit(host, request, f"node/{response.node_id}", None)
         log.info("join_granted", host=host, node=response.node_id, token=request.token_id)
         return response
+
+    def _audit(self, host: str, request: JoinRequest, node: str, error: Exception | None) -> None:
+        verb = "rejoin" if request.expired_certificate_pem else "join"
+        entry = AuditEntry(api="join", user=ANONYMOUS, source=host, verb=verb, objects=[node])
+        entry.credential = printable(request.token_id)
+        conclude(entry, error)
+        if error is not None:
+            entry.outcome = AUDIT_OUTCOME_DENIED  # anybody can cause these, so they rotate apart
+        self._seat.record(entry)
 
     async def _admit(self, request: JoinRequest) -> JoinResponse:
         if self._seat.leads:

@@ -17,7 +17,9 @@ import structlog
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
+from swarmpy.manager.api.audit import LocalAudit
 from swarmpy.manager.api.nouns import control_parts
+from swarmpy.manager.audit import audited, denials_recorded
 from swarmpy.manager.dispatcher.agents import Agents
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import Streams
@@ -25,6 +27,7 @@ from swarmpy.manager.forwarding import ControlGate
 from swarmpy.manager.join_server import AtHome, JoinServer, here
 from swarmpy.manager.lead import LOOPS, Lead
 from swarmpy.manager.loop import ControlLoop
+from swarmpy.manager.permission import require_manager
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import (
     Behaviour,
@@ -37,7 +40,9 @@ from swarmpy.manager.serving import (
     whole_stream,
 )
 from swarmpy.manager.settings import ManagerSettings
-from swarmpy.pb import control_pb2, dispatcher_pb2
+from swarmpy.observe.audit_log import AuditLog
+from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2
+from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.rpc.peer import Peer, peer_of
 from swarmpy.seams import Clock, Consensus, ImageResolver, Neighbours, Transport
 from swarmpy.store.store import Store
@@ -67,12 +72,14 @@ class Manager:
         who_calls: Callable[[Context], Peer] = peer_of,
         at_home: AtHome = here,
         images: ImageResolver | None = None,
+        audit: AuditLog | None = None,
     ) -> None:
         """`rng` makes the secrets of join tokens: in production a `random.SystemRandom`.
         `at_home` is for a cluster port that another loop serves.
         """
         settings = settings or ManagerSettings()
-        self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings, images)
+        self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings, images, audit)
+        self._transport = transport
         self._loops = loops
         self._who_calls = who_calls
         self._held: Lead | None = None
@@ -81,10 +88,10 @@ class Manager:
         self.join_server = JoinServer(self._seat, transport, at_home)
 
     def register(self, server: grpc.aio.Server) -> None:
-        """Serve Control and Dispatcher. May be called for several servers."""
+        """Serve Control, Dispatcher and Audit. May be called for several servers."""
         control = control_pb2.DESCRIPTOR.services_by_name["Control"]
-        parts = control_parts(self._seat, self.lead)
-        add_to_server(server, control, methods(control, parts), self._gate.behaviour_of)
+        parts = control_parts(self._seat, self.lead, self._transport)
+        add_to_server(server, control, methods(control, parts), self._for_clients)
         dispatcher = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"]
         agents: list[object] = [
             Agents(self._seat, self.lead),
@@ -92,6 +99,12 @@ class Manager:
             Streams(self._seat, self.lead),
         ]
         add_to_server(server, dispatcher, methods(dispatcher, agents), self._for_nodes)
+        audit = audit_pb2.DESCRIPTOR.services_by_name["Audit"]
+        add_to_server(server, audit, methods(audit, [LocalAudit(self._seat)]), self._for_managers)
+
+    def record(self, entry: AuditEntry) -> None:
+        """Add an entry to the audit log. May be called from any thread."""
+        self._seat.record(entry)
 
     def lead(self) -> Lead:
         """Return what this manager holds as the leader. Raises NotLeader."""
@@ -159,6 +172,24 @@ class Manager:
         except SwarmPyError as error:
             log.warning("leadership_not_handed_over", error=str(error))
 
+    def _for_clients(self, method: Method) -> Behaviour:
+        """Return what gRPC calls for a method of the control API."""
+        return audited(self._seat, method, self._gate.behaviour_of(method), self._who_calls)
+
+    def _for_managers(self, method: Method) -> Behaviour:
+        """Return what gRPC calls for a unary method that every manager answers itself."""
+
+        async def behaviour(request: bytes, context: Context) -> bytes:
+            peer = self._who_calls(context)
+            with denials_recorded(self._seat, method, context, peer):
+                require_manager(self._seat.store.view, peer)
+            response: bytes = (
+                await method.answer(method.request.FromString(request))
+            ).SerializeToString()
+            return response
+
+        return behaviour
+
     def _for_nodes(self, method: Method) -> Behaviour:
         """Return what gRPC calls for a method of the dispatcher: only the leader answers."""
 
@@ -166,6 +197,7 @@ class Manager:
             peer = self._who_calls(context)
             if method.streams_request and not method.streams_answer:
                 request = whole_stream(request, context)
-            return await answer_on(self.lead(), method, request, Caller(context).send, peer)
+            with denials_recorded(self._seat, method, context, peer):
+                return await answer_on(self.lead(), method, request, Caller(context).send, peer)
 
         return behaviour

@@ -203,6 +203,9 @@ NEEDS: Mapping[str, Need] = {
     "GetTask": _to_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _to_pod("delete", lambda view, request: find_task(view, request.task)),
     "Logs": _to_pod("get", lambda view, request: find_target(view, request.target), "/log"),
+    "PortForward": _to_pod(
+        "create", lambda view, request: find_task(view, request.task), "/portforward"
+    ),
     "Exec": _to_pod(
         "create", lambda view, request: find_task(view, request.start.task_id), "/exec"
     ),

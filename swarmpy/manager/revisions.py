@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy.core.image_pins import digests_for, restored_pins, set_pins
 from swarmpy.core.mode import in_present_size
 from swarmpy.ids import IdSource
+from swarmpy.manager.authorization.admission import ACTOR
 from swarmpy.manager.image_pins import digests_of_revision
 from swarmpy.pb.objects_pb2 import Revision, Service
 from swarmpy.store.editor import Editor
@@ -43,6 +44,7 @@ def record(tx: Editor, service: Service, reason: str, ids: IdSource) -> None:
             number=service.revision,
             spec=service.spec,
             reason=reason,
+            deployed_by=ACTOR.get(),
             image_digests=digests_for(service),
         )
     )

@@ -4,21 +4,32 @@ batch of a watch: what is taken away is gone at once.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from swarmpy.core.access import READ, USER, Grant, allows, grants_to, rule_for, told
+from swarmpy.core.access import (
+    READ,
+    USER,
+    Grant,
+    allows,
+    grants_to,
+    needed_to_impersonate,
+    rule_for,
+    told,
+)
+from swarmpy.core.audit import ADMINISTRATOR, printable
 from swarmpy.core.resources import RESOURCES
 from swarmpy.errors import NotFound, PermissionDenied
-from swarmpy.manager.authorization.admission import CALLER, AccountCall
+from swarmpy.manager.authorization.admission import ACTOR, CALLER, AccountCall
 from swarmpy.manager.needs import about, namespace_of, needs_of, resource_in
 from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Method, Send
+from swarmpy.manager.serving import Method, Send, prepended
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import CheckAccessRequest, WatchBatch, WatchChange
+from swarmpy.pb.control_pb2 import WatchBatch, WatchChange
 from swarmpy.pb.objects_pb2 import Account, Node, NodeDescription, NodeStatus
+from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.store.tables import BY_FIELD
 from swarmpy.store.view import View
 
@@ -52,13 +63,49 @@ class Rights:
 
 def rights_of(view: View, account: Account) -> Rights:
     """Return what the swarm says now that an account may do."""
+    return rights_of_user(view, user_of(view, account))
+
+
+def user_of(view: View, account: Account) -> str:
+    """Return the Kubernetes user name of an account."""
     namespace = namespace_of(view, account)
-    user = f"{USER}{namespace}:{account.spec.name.removeprefix(f'{namespace}_')}"
+    return f"{USER}{namespace}:{account.spec.name.removeprefix(f'{namespace}_')}"
+
+
+def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
+    """Return the rights of a user name, which needs no account: bindings may name anybody."""
     bindings = [
         (namespace_of(view, row) if row.stack_id else "", row.spec) for row in view.role_bindings
     ]
     roles = {row.spec.name: row.spec.rules for row in view.roles}
-    return Rights(user, tuple(grants_to(user, bindings, roles)))
+    return Rights(user, tuple(grants_to(user, bindings, roles, groups)))
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """A caller whose rights are limited: an account, or anybody who impersonates a user."""
+
+    account_id: str
+    """Empty for an administrator."""
+    impersonated: Impersonation | None = None
+
+    def rights(self, view: View) -> Rights:
+        """Return the rights that apply to the call.
+
+        Raises:
+            PermissionDenied: the account was deleted, or may not impersonate that user.
+        """
+        if self.impersonated is None:
+            return rights_of(view, _present(view, self.account_id))
+        if self.account_id:
+            own = rights_of(view, _present(view, self.account_id))
+            own.require(needed_to_impersonate(*self.impersonated))
+        return rights_of_user(view, *self.impersonated)
+
+    def actor(self, view: View) -> str:
+        """Return the name under which histories record the caller's changes."""
+        own = user_of(view, _present(view, self.account_id)) if self.account_id else ADMINISTRATOR
+        return own if self.impersonated is None else f"{own} as {printable(self.impersonated.user)}"
 
 
 def find_account(view: View, reference: str) -> Account:
@@ -73,7 +120,7 @@ def find_account(view: View, reference: str) -> Account:
 
 
 async def let_in(
-    seat: Seat, account_id: str, method: Method, request: Any, send: Send
+    seat: Seat, subject: Subject, method: Method, request: Any, send: Send
 ) -> tuple[Any, Send]:
     """Return the request and the way back of a call that an account may make.
 
@@ -85,26 +132,24 @@ async def let_in(
     view = await seat.read()
     if method.streams_request:
         first = await anext(aiter(request), b"")
-        request, asked = _after(first, request), method.request.FromString(first)
+        request, asked = prepended(first, request), method.request.FromString(first)
     else:
         asked = method.request.FromString(request)
 
     def authorize(view: View) -> Rights:
-        rights = rights_of(view, _present(view, account_id))
+        rights = subject.rights(view)
         rights.require(needs_of(view, method.name, asked))
         return rights
 
     authorize(view)
     CALLER.set(AccountCall(asked, authorize))
-    if isinstance(asked, CheckAccessRequest):
-        asked.account = account_id  # it learns of nobody else's rights
-        request = asked.SerializeToString()
+    ACTOR.set(subject.actor(view))
     if method.name != "Watch":
         return request, send
 
     async def send_readable(batch: WatchBatch) -> None:
         view = seat.store.view
-        await send(readable(view, _present(view, account_id), batch))
+        await send(readable(view, subject.rights(view), batch))
 
     return request, send_readable
 
@@ -120,17 +165,10 @@ def _present(view: View, account_id: str) -> Account:
     return account
 
 
-async def _after(first: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    yield first
-    async for one in rest:
-        yield one
-
-
-def readable(view: View, account: Account, batch: WatchBatch) -> WatchBatch:
+def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
     """Return what an account may see of a batch: rows of which it may read what they are made into,
     and of others that belong to these what says who they are.
     """
-    rights = rights_of(view, account)
 
     @cache
     def sees(table: str, namespace: str, *, whole: bool) -> bool:

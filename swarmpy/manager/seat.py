@@ -13,6 +13,8 @@ from swarmpy.ids import IdSource
 from swarmpy.manager.authorization.admission import admit
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.writes import Writes
+from swarmpy.observe.audit_log import AuditLog
+from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.seams import Clock, Consensus, ImageResolver, Neighbours
 from swarmpy.security.certificates import Authority
@@ -42,6 +44,8 @@ class Seat:
     settings: ManagerSettings = field(default_factory=ManagerSettings)
     images: ImageResolver | None = None
     """None on a node without a container engine."""
+    audit: AuditLog | None = None
+    """None in simulations: nothing is recorded."""
     _writes: Writes = field(default_factory=Writes)
 
     @property
@@ -60,6 +64,12 @@ class Seat:
     @property
     def leads(self) -> bool:
         return self.consensus.leadership.is_self
+
+    def record(self, entry: AuditEntry) -> None:
+        """Add an entry to this manager's audit log. May be called from any thread."""
+        if self.audit is not None:
+            entry.at_ms, entry.manager_id = self.now_ms, self.node_id
+            self.audit.record(entry)
 
     def require_lead(self) -> None:
         """Raise NotLeader, naming whom to ask, unless this manager leads."""

@@ -171,6 +171,13 @@ async def whole_stream(requests: AsyncIterator[bytes], context: Context) -> Asyn
     await context.send_initial_metadata(())
 
 
+async def prepended(first: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Restore a request stream whose first message was already read."""
+    yield first
+    async for one in rest:
+        yield one
+
+
 async def _read_all(
     requests: AsyncIterator[bytes], read: Callable[[bytes], Message]
 ) -> AsyncIterator[Message]:

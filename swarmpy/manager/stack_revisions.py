@@ -10,6 +10,7 @@ from swarmpy.core.stack import StackPlan
 from swarmpy.core.stack_history import expired, has_same_manifest, index_of, recall, remember
 from swarmpy.core.stack_outcome import StackState, infer, is_open, judge
 from swarmpy.errors import NotFound
+from swarmpy.manager.authorization.admission import ACTOR
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -75,7 +76,7 @@ def record(
             return
     revision.id, revision.stack_id = seat.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, reason
-    revision.outcome = REVISION_OUTCOME_IN_PROGRESS
+    revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
     deleted = {row.id for row in expired([*before, revision])}
     for row in before:

@@ -2749,8 +2749,14 @@ class CheckAccessRequest(_message.Message):
 
     ACCOUNT_FIELD_NUMBER: _builtins.int
     QUESTION_FIELD_NUMBER: _builtins.int
+    ENFORCE_FIELD_NUMBER: _builtins.int
+    RULES_IN_FIELD_NUMBER: _builtins.int
     account: _builtins.str
     """likewise; empty: who asks"""
+    enforce: _builtins.bool
+    """fail with PermissionDenied, which is audited, instead of answering no"""
+    rules_in: _builtins.str
+    """a namespace: also list the rules that apply there"""
     @_builtins.property
     def question(self) -> _access_pb2.AccessQuestion:
         """none: only who it is"""
@@ -2760,12 +2766,16 @@ class CheckAccessRequest(_message.Message):
         *,
         account: _builtins.str = ...,
         question: _access_pb2.AccessQuestion | None = ...,
+        enforce: _builtins.bool = ...,
+        rules_in: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["question", b"question"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_rules_in", b"_rules_in", "question", b"question", "rules_in", b"rules_in"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "question", b"question"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rules_in", b"_rules_in", "account", b"account", "enforce", b"enforce", "question", b"question", "rules_in", b"rules_in"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__rules_in: _TypeAlias = _typing.Literal["rules_in"]  # noqa: Y015
+    _WhichOneofArgType__rules_in: _TypeAlias = _typing.Literal["_rules_in", b"_rules_in"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__rules_in) -> _WhichOneofReturnType__rules_in | None: ...
 
 Global___CheckAccessRequest: _TypeAlias = CheckAccessRequest  # noqa: Y015
 
@@ -2776,25 +2786,51 @@ class CheckAccessResponse(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     ALLOWED_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
+    RULES_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     """empty: somebody who may do everything"""
     allowed: _builtins.bool
     missing: _builtins.str
     """what would have to be allowed"""
+    @_builtins.property
+    def rules(self) -> Global___AccessRules:
+        """for rules_in; older managers leave it unset"""
+
     def __init__(
         self,
         *,
         user: _builtins.str = ...,
         allowed: _builtins.bool = ...,
         missing: _builtins.str = ...,
+        rules: Global___AccessRules | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["rules", b"rules"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "missing", b"missing", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "missing", b"missing", "rules", b"rules", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CheckAccessResponse: _TypeAlias = CheckAccessResponse  # noqa: Y015
+
+@_typing.final
+class AccessRules(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RULES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def rules(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.AccessRule]: ...
+    def __init__(
+        self,
+        *,
+        rules: _abc.Iterable[_access_pb2.AccessRule] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rules", b"rules"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccessRules: _TypeAlias = AccessRules  # noqa: Y015
 
 @_typing.final
 class AccountCredential(_message.Message):
@@ -3315,6 +3351,37 @@ class ExecClientFrame(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExecClientFrame: _TypeAlias = ExecClientFrame  # noqa: Y015
+
+@_typing.final
+class PortForwardFrame(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    EOF_FIELD_NUMBER: _builtins.int
+    task: _builtins.str
+    """in the first request only"""
+    port: _builtins.int
+    """likewise: the port inside the task"""
+    data: _builtins.bytes
+    eof: _builtins.bool
+    """the task has closed its sending side; the client ends its stream instead"""
+    def __init__(
+        self,
+        *,
+        task: _builtins.str = ...,
+        port: _builtins.int = ...,
+        data: _builtins.bytes = ...,
+        eof: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "eof", b"eof", "port", b"port", "task", b"task"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PortForwardFrame: _TypeAlias = PortForwardFrame  # noqa: Y015
 
 @_typing.final
 class CreateVolumeRequest(_message.Message):

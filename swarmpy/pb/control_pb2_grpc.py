@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from swarmpy.pb import audit_pb2 as swarmpy_dot_pb_dot_audit__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
@@ -446,6 +447,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ListEventsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.ListEventsResponse.FromString,
                 _registered_method=True)
+        self.ListAuditEntries = channel.unary_unary(
+                '/swarmpy.v1.Control/ListAuditEntries',
+                request_serializer=swarmpy_dot_pb_dot_audit__pb2.AuditQuery.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_audit__pb2.AuditEntries.FromString,
+                _registered_method=True)
         self.Logs = channel.unary_stream(
                 '/swarmpy.v1.Control/Logs',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.LogsRequest.SerializeToString,
@@ -455,6 +461,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/Exec',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.FromString,
+                _registered_method=True)
+        self.PortForward = channel.stream_stream(
+                '/swarmpy.v1.Control/PortForward',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
                 _registered_method=True)
 
 
@@ -967,6 +978,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListAuditEntries(self, request, context):
+        """Searches the audit logs of all managers.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Logs(self, request, context):
         """The lines of a service or a task from the nodes that run it. A node that does not
         answer costs a warning, not the answer.
@@ -977,6 +995,13 @@ class ControlServicer:
 
     def Exec(self, request_iterator, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PortForward(self, request_iterator, context):
+        """Carries one TCP connection to a declared port of a task. The first response is empty.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1394,6 +1419,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ListEventsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.ListEventsResponse.SerializeToString,
             ),
+            'ListAuditEntries': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListAuditEntries,
+                    request_deserializer=swarmpy_dot_pb_dot_audit__pb2.AuditQuery.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_audit__pb2.AuditEntries.SerializeToString,
+            ),
             'Logs': grpc.unary_stream_rpc_method_handler(
                     servicer.Logs,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.LogsRequest.FromString,
@@ -1403,6 +1433,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.Exec,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.SerializeToString,
+            ),
+            'PortForward': grpc.stream_stream_rpc_method_handler(
+                    servicer.PortForward,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -3630,6 +3665,33 @@ class Control:
             _registered_method=True)
 
     @staticmethod
+    def ListAuditEntries(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListAuditEntries',
+            swarmpy_dot_pb_dot_audit__pb2.AuditQuery.SerializeToString,
+            swarmpy_dot_pb_dot_audit__pb2.AuditEntries.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def Logs(request,
             target,
             options=(),
@@ -3673,6 +3735,33 @@ class Control:
             '/swarmpy.v1.Control/Exec',
             swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PortForward(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Control/PortForward',
+            swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
             options,
             channel_credentials,
             insecure,

@@ -7,6 +7,7 @@ consistent reads are forwarded to the leader. Errors carry an ErrorDetail.
 
 from collections import abc as _abc
 from grpc import aio as _aio
+from swarmpy.pb import audit_pb2 as _audit_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
@@ -131,11 +132,15 @@ class ControlStub:
     Watch: _grpc.UnaryStreamMultiCallable[_control_pb2.WatchRequest, _control_pb2.WatchBatch]
     """Every change of the kinds asked for, beginning with what is there now."""
     ListEvents: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListEventsRequest, _control_pb2.ListEventsResponse]
+    ListAuditEntries: _grpc.UnaryUnaryMultiCallable[_audit_pb2.AuditQuery, _audit_pb2.AuditEntries]
+    """Searches the audit logs of all managers."""
     Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _control_pb2.LogsResponse]
     """The lines of a service or a task from the nodes that run it. A node that does not
     answer costs a warning, not the answer.
     """
     Exec: _grpc.StreamStreamMultiCallable[_control_pb2.ExecClientFrame, _dispatcher_pb2.ExecOutput]
+    PortForward: _grpc.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]
+    """Carries one TCP connection to a declared port of a task. The first response is empty."""
 
 @_typing.type_check_only
 class ControlAsyncStub(ControlStub):
@@ -236,11 +241,15 @@ class ControlAsyncStub(ControlStub):
     Watch: _aio.UnaryStreamMultiCallable[_control_pb2.WatchRequest, _control_pb2.WatchBatch]  # type: ignore[assignment]
     """Every change of the kinds asked for, beginning with what is there now."""
     ListEvents: _aio.UnaryUnaryMultiCallable[_control_pb2.ListEventsRequest, _control_pb2.ListEventsResponse]  # type: ignore[assignment]
+    ListAuditEntries: _aio.UnaryUnaryMultiCallable[_audit_pb2.AuditQuery, _audit_pb2.AuditEntries]  # type: ignore[assignment]
+    """Searches the audit logs of all managers."""
     Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _control_pb2.LogsResponse]  # type: ignore[assignment]
     """The lines of a service or a task from the nodes that run it. A node that does not
     answer costs a warning, not the answer.
     """
     Exec: _aio.StreamStreamMultiCallable[_control_pb2.ExecClientFrame, _dispatcher_pb2.ExecOutput]  # type: ignore[assignment]
+    PortForward: _aio.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]  # type: ignore[assignment]
+    """Carries one TCP connection to a declared port of a task. The first response is empty."""
 
 class ControlServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -832,6 +841,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_control_pb2.ListEventsResponse, _abc.Awaitable[_control_pb2.ListEventsResponse]]: ...
 
     @_abc_1.abstractmethod
+    def ListAuditEntries(
+        self,
+        request: _audit_pb2.AuditQuery,
+        context: _ServicerContext,
+    ) -> _typing.Union[_audit_pb2.AuditEntries, _abc.Awaitable[_audit_pb2.AuditEntries]]:
+        """Searches the audit logs of all managers."""
+
+    @_abc_1.abstractmethod
     def Logs(
         self,
         request: _control_pb2.LogsRequest,
@@ -847,5 +864,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_control_pb2.ExecClientFrame],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.ExecOutput], _abc.AsyncIterator[_dispatcher_pb2.ExecOutput]]: ...
+
+    @_abc_1.abstractmethod
+    def PortForward(
+        self,
+        request_iterator: _MaybeAsyncIterator[_control_pb2.PortForwardFrame],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_control_pb2.PortForwardFrame], _abc.AsyncIterator[_control_pb2.PortForwardFrame]]:
+        """Carries one TCP connection to a declared port of a task. The first response is empty."""
 
 def add_ControlServicer_to_server(servicer: ControlServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1740,6 +1740,49 @@ class Kubernetes(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class SelfSubjectRulesReview(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        METADATA_FIELD_NUMBER: _builtins.int
+        SPEC_FIELD_NUMBER: _builtins.int
+        STATUS_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def metadata(self) -> Global___Kubernetes.ObjectMeta: ...
+        @_builtins.property
+        def spec(self) -> Global___Kubernetes.SelfSubjectRulesReviewSpec: ...
+        @_builtins.property
+        def status(self) -> Global___Kubernetes.Status: ...
+        def __init__(
+            self,
+            *,
+            metadata: Global___Kubernetes.ObjectMeta | None = ...,
+            spec: Global___Kubernetes.SelfSubjectRulesReviewSpec | None = ...,
+            status: Global___Kubernetes.Status | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "spec", b"spec", "status", b"status"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "spec", b"spec", "status", b"status"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class SelfSubjectRulesReviewSpec(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMESPACE_FIELD_NUMBER: _builtins.int
+        namespace: _builtins.str
+        def __init__(
+            self,
+            *,
+            namespace: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class SelfSubjectReview(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 

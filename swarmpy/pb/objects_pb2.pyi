@@ -784,6 +784,7 @@ class Revision(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    DEPLOYED_BY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -793,6 +794,8 @@ class Revision(_message.Message):
     """counts the changes of the service's spec from 1 on"""
     reason: _builtins.str
     """why it came about, for people"""
+    deployed_by: _builtins.str
+    """the user; empty for automatic changes and for older revisions"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -811,10 +814,11 @@ class Revision(_message.Message):
         spec: _specs_pb2.ServiceSpec | None = ...,
         reason: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        deployed_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1485,6 +1489,7 @@ class StackRevision(_message.Message):
     OUTCOME_MESSAGE_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
+    DEPLOYED_BY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1497,6 +1502,8 @@ class StackRevision(_message.Message):
     outcome: Global___RevisionOutcome.ValueType
     outcome_message: _builtins.str
     """which service failed, and how"""
+    deployed_by: _builtins.str
+    """the user; empty for older revisions"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """its configs and secrets without what they hold"""
@@ -1532,10 +1539,11 @@ class StackRevision(_message.Message):
         outcome_message: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        deployed_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

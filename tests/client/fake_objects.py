@@ -10,6 +10,7 @@ from swarmpy.core.access import USER, rule_for
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.removals import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.audit_pb2 import AuditEntries
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.security.certificates import Authority
@@ -62,7 +63,17 @@ class FakeObjects(FakeSwarm):
             user=request.account,
             allowed=not request.account,
             missing=rule_for(request.question) if request.account else "",
+            rules={"rules": [{"verbs": ["get"], "groups": ["", "apps"], "resources": ["pods"]}]},
         )
+
+    async def ListAuditEntries(self, request: Any, context: Any) -> AuditEntries:
+        self.called("ListAuditEntries")
+        return AuditEntries(entries=[{"user": request.user}])
+
+    async def PortForward(self, requests: Any, context: Any) -> Any:
+        self.called("PortForward")
+        async for frame in requests:
+            yield api.PortForwardFrame(data=frame.data.upper())
 
     async def DeleteObjects(self, request: Any, context: Any) -> api.DeleteObjectsResponse:
         self.called("DeleteObjects")

@@ -97,6 +97,12 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     control.put("accounts", Account(spec=AccountSpec(name="blog_writer")))
     assert (await client.certify_account("blog_writer")).pem.count(b"BEGIN CERTIFICATE") == 2
     assert (await client.check_access()).allowed
+    assert len((await client.audit_entries()).entries) == 1
+
+    async def request():
+        yield b"hi"
+
+    assert [one.data async for one in client.port_forward("web.1", 80, request())] == [b"", b"HI"]
     assert [one.user for one in await client.credentials("blog:writer")] == ["blog:writer"]
     assert (await client.revoke_credential("3f")).credential.id == "3f"
     gone = await client.delete_objects([ObjectName(kind="service", name="blog_web")])

@@ -79,6 +79,7 @@ class Tenants:
     """`admin` and `ed` are SDK clients of the follower, so every call is forwarded."""
 
     def __init__(self, managers, admin, ed):
+        self.managers = managers
         self.store, self.admin, self.ed = managers.stores["m1"], admin, ed
 
     def service(self, name):
@@ -95,8 +96,8 @@ class Tenants:
 
 
 @asynccontextmanager
-async def tenants():
-    async with two_managers() as managers:
+async def tenants(audit_dir=None):
+    async with two_managers(audit_dir=audit_dir) as managers:
 
         def client(*metadata):
             connection = Connection(

@@ -135,7 +135,7 @@ async def test_every_rpc_is_answered_by_one_function_of_the_right_types() -> Non
     seat = await leading_seat()
     lead = Lead(seat, loops=())
     parts = {
-        control_pb2.DESCRIPTOR.services_by_name["Control"]: control_parts(seat, lambda: lead),
+        control_pb2.DESCRIPTOR.services_by_name["Control"]: control_parts(seat, lambda: lead, None),
         dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"]: [
             Agents(seat, lambda: lead),
             Membership(seat, lambda: lead),

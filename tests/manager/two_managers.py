@@ -7,6 +7,7 @@ import random
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -17,6 +18,7 @@ from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.manager.serving import Context
 from swarmpy.manager.settings import ManagerSettings
+from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -96,7 +98,8 @@ def _who_calls(context: Context) -> Peer:
 class Managers:
     """m1 and m2; m1 leads."""
 
-    def __init__(self) -> None:
+    def __init__(self, audit_dir: Path | None = None) -> None:
+        self.audit_logs = {one: AuditLog(audit_dir / one) for one in ("m1", "m2") if audit_dir}
         self.quorum = FakeQuorum()
         self.stores: dict[str, Store] = {}
         self.addresses: dict[str, str] = {}
@@ -119,6 +122,7 @@ class Managers:
             settings=settings,
             loops=(),
             who_calls=_who_calls,
+            audit=self.audit_logs.get(node_id),
         )
         server = grpc.aio.server(interceptors=[ErrorsOnTheWire()])
         manager.register(server)
@@ -143,9 +147,13 @@ class Managers:
 
 
 @asynccontextmanager
-async def two_managers(settings: ManagerSettings = SETTINGS) -> AsyncIterator[Managers]:
-    managers = Managers()
+async def two_managers(
+    settings: ManagerSettings = SETTINGS, audit_dir: Path | None = None
+) -> AsyncIterator[Managers]:
+    managers = Managers(audit_dir)
     async with AsyncExitStack() as stack:
+        for audit_log in managers.audit_logs.values():
+            stack.callback(audit_log.close)
         for node_id in ("m1", "m2"):
             await managers.start(node_id, settings)
             stack.push_async_callback(managers.servers[node_id].stop, None)

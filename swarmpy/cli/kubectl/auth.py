@@ -11,7 +11,7 @@ from swarmpy.cli.kubectl.roles import named_resource
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.noun import noun
-from swarmpy.cli.text_table import say
+from swarmpy.cli.text_table import lines, say
 from swarmpy.facade.kubernetes.kinds import find_kind
 from swarmpy.pb.access_pb2 import AccessQuestion
 
@@ -26,15 +26,21 @@ AsOption = Annotated[
 
 @app.command("can-i", cls=Verb)
 def can_i(  # noqa: PLR0913, PLR0917  one for each flag
-    verb: Annotated[str, typer.Argument(metavar="VERB")],
-    resource: Annotated[str, typer.Argument(metavar="KIND[/NAME]")],
+    verb: Annotated[str, typer.Argument(metavar="VERB", show_default=False)] = "",
+    resource: Annotated[str, typer.Argument(metavar="KIND[/NAME]", show_default=False)] = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     everywhere: Annotated[bool, typer.Option("--all-namespaces", "-A")] = False,
     subresource: Annotated[str, typer.Option(metavar="log|exec|scale")] = "",
     user: AsOption = "",
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only the exit code.")] = False,
+    list_rules: Annotated[bool, typer.Option("--list", help="List all allowed actions.")] = False,
 ) -> None:
     """Say yes, or no (exit code 1) and which rule is missing: auth can-i delete pods -n shop."""
+    if list_rules == bool(verb) or bool(verb) != bool(resource):
+        raise typer.BadParameter("expected either VERB and KIND, or --list")
+    if list_rules:
+        _list_rules("" if everywhere else namespace, user)
+        return
     word, _, name = resource.partition("/")
     plural = named_resource(word)[0]
     in_one = not everywhere and (plural == "*" or find_kind(word).has_namespace)
@@ -50,6 +56,22 @@ def can_i(  # noqa: PLR0913, PLR0917  one for each flag
         say(["yes" if answer.allowed else f"no - no role of {answer.user} has {answer.missing}"])
     if not answer.allowed:
         raise typer.Exit(1)
+
+
+def _list_rules(namespace: str, user: str) -> None:
+    with SyncClient.connect() as client:
+        rules = client.access_rules(namespace, account=user)
+    rows = [
+        [
+            f"{resource}.{group}" if group else resource,
+            f"[{' '.join(rule.names)}]",
+            f"[{' '.join(rule.verbs)}]",
+        ]
+        for rule in rules
+        for resource in rule.resources
+        for group in rule.groups
+    ]
+    say(lines([["Resources", "Resource Names", "Verbs"], *sorted(rows)], gap="   ")[0])
 
 
 @app.command("whoami", cls=Verb)

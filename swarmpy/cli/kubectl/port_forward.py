@@ -1,13 +1,10 @@
-"""`kubectl port-forward`: a port of this machine leads to one of a pod.
-
-It connects to the task's port on its node, which only the nodes of the swarm can reach.
-"""
+"""`kubectl port-forward`: a port of this machine leads to one of a pod."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import AbstractAsyncContextManager, closing
 from typing import Annotated
 
 import typer
@@ -17,15 +14,14 @@ from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.text_table import say
-from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.node_ports import node_port
+from swarmpy.core.node_ports import node_port
+from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.facade.kubernetes.pod_ports import PodPorts, pod_ports
 from swarmpy.facade.kubernetes.wanted import Wanted
 from swarmpy.task_group import TaskGroup
 
 app = verb()
 
-CONNECT_S = 5.0
-NO_ANSWER = "no answer; only nodes reach a pod's port: run this on a node, or use kubectl itself"
 PIECE_BYTES = 64 * 1024
 
 
@@ -40,9 +36,10 @@ def port_forward(
     with SyncClient.connect() as client:
         found = find_pods(client, pod, Wanted(namespace))[0]
         task = client.task(found["metadata"]["uid"])
-        host = found["status"].get("hostIP", "")
-        ways = [(here, node_port(task, there)) for here, there in map(_pair, ports)]
-        client.run(_forward(address, host, ways))
+        pairs = [_pair(typed) for typed in ports]
+        for _, there in pairs:
+            node_port(task, there)  # an undeclared port fails now, not at the first connection
+        client.run(_forward(address, pod_ports(client.client, found, task), pairs))
 
 
 def _pair(typed: str) -> tuple[int, int]:
@@ -52,19 +49,20 @@ def _pair(typed: str) -> tuple[int, int]:
     return int(here or there), int(there)
 
 
-async def _forward(address: str, host: str, ways: Sequence[tuple[int, int]]) -> None:
-    async with TaskGroup() as group:
-        for here, there in ways:
-            group.create_task(_serve(address, here, host, there))
+async def _forward(
+    address: str, opened: AbstractAsyncContextManager[PodPorts], pairs: Sequence[tuple[int, int]]
+) -> None:
+    async with opened as ports, TaskGroup() as group:
+        for here, there in pairs:
+            group.create_task(_serve(address, here, ports, there))
 
 
-async def _serve(address: str, here: int, host: str, there: int) -> None:
+async def _serve(address: str, here: int, ports: PodPorts, there: int) -> None:
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            async with asyncio.timeout(CONNECT_S):
-                inner_reader, inner_writer = await asyncio.open_connection(host, there)
-        except OSError as error:
-            typer.echo(f"{host}:{there}: {error.strerror or NO_ANSWER}", err=True)
+            inner_reader, inner_writer = await ports.connect(there)
+        except SwarmPyError as error:
+            typer.echo(error.message, err=True)
             writer.close()
             return
         try:
@@ -78,7 +76,7 @@ async def _serve(address: str, here: int, host: str, there: int) -> None:
     server = await asyncio.start_server(relay, address, here)
     with closing(server):
         port = server.sockets[0].getsockname()[1]
-        say([f"Forwarding from {address}:{port} -> {host}:{there}"])
+        say([f"Forwarding from {address}:{port} -> {there}"])
         await asyncio.Future()  # `serve_forever` would not end while a client stays
 
 

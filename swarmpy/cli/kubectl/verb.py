@@ -12,7 +12,9 @@ from itertools import islice
 from typing import Any
 
 import typer
-from typer.core import TyperCommand
+from typer.core import TyperCommand, TyperOption
+
+from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 
 LONG_DASH = re.compile("^[\\u2010-\\u2015\\u2212](?=[a-z])")
 SWITCHED = {"true": True, "false": False, "client": True, "server": True, "none": False}
@@ -44,13 +46,47 @@ is done anyway. Flag -> whether a value follows it.
 """
 
 
+AS, AS_GROUP = "--as", "--as-group"
+
+
+def _remember(ctx: Any, option: Any, value: Any) -> None:
+    ctx.meta[option.opts[0]] = value
+
+
 class Verb(TyperCommand):
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        """Add the impersonation flags, unless the verb gives --as a meaning of its own."""
+        super().__init__(*args, **kwargs)
+        if all(AS not in one.opts for one in self.params):
+            self.params += [
+                TyperOption(
+                    param_decls=[flag],
+                    multiple=flag == AS_GROUP,
+                    expose_value=False,
+                    hidden=True,
+                    callback=_remember,
+                )
+                for flag in (AS, AS_GROUP)
+            ]
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         known = {name: one for one in self.params for name in one.opts}
         switches = {name: one for name, one in known.items() if getattr(one, "is_flag", False)}
         end = args.index("--") if "--" in args else len(args)
         typed = list(_normalized(args[:end], known, switches))
         return super().parse_args(ctx, [*typed, *args[end:]])
+
+    def invoke(self, ctx: Any) -> Any:
+        """Run the verb, as another user if --as was given."""
+        user, groups = ctx.meta.get(AS, ""), ctx.meta.get(AS_GROUP, ())
+        if not user and not groups:
+            return super().invoke(ctx)
+        from swarmpy import SyncClient  # noqa: PLC0415  --help needs no gRPC
+
+        with attached(IMPERSONATE, Impersonation(user, tuple(groups)).encode()):
+            with SyncClient.connect() as client:
+                client.require_impersonation(user)
+            return super().invoke(ctx)
 
 
 def _normalized(

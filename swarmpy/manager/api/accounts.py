@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cryptography import x509
 
-from swarmpy.core.access import allows, rule_for
+from swarmpy.core.access import SUPERUSERS, needed_to_impersonate, rule_for
 from swarmpy.core.credentials import (
     ID_DIGITS,
     SHORTEST_SERIAL_DIGITS,
@@ -15,7 +15,8 @@ from swarmpy.core.credentials import (
     with_revoked,
 )
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.manager.rights import find_account, rights_of
+from swarmpy.manager.authorization.admission import CALLER
+from swarmpy.manager.rights import Rights, find_account, rights_of_user, user_of
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.upgraded import require_upgraded
 from swarmpy.pb.control_pb2 import (
@@ -69,14 +70,18 @@ class Accounts:
         )
 
     async def check_access(self, request: CheckAccessRequest) -> CheckAccessResponse:
-        """Say whether an account may do something. Whoever asks without one may do everything."""
-        if not request.account:
-            return CheckAccessResponse(allowed=True)
-        view = await self._seat.read()
-        rights = rights_of(view, find_account(view, request.account))
-        allowed = allows(rights.grants, request.question)
+        """Return whether the caller, or an account that it may impersonate, may do something."""
+        rights = _rights_in_question(await self._seat.read(), request.account)
+        if request.enforce:
+            rights.require([request.question])
+        allowed = rights.allow(request.question)
         missing = "" if allowed else rule_for(request.question)
-        return CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
+        response = CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
+        if request.HasField("rules_in"):
+            grants = (one for one in rights.grants if one.namespace in {"", request.rules_in})
+            response.rules.SetInParent()
+            response.rules.rules.extend(rule for grant in grants for rule in grant.rules)
+        return response
 
     async def list_credentials(self, request: ListCredentialsRequest) -> ListCredentialsResponse:
         """List the recorded credentials that have not expired, including revoked ones."""
@@ -163,5 +168,27 @@ def _store(tx: Editor, account_id: str, records: list[Credential]) -> None:
 
 
 def _described(view: View, account: Account, records: list[Credential]) -> list[AccountCredential]:
-    user = rights_of(view, account).user
+    user = user_of(view, account)
     return [AccountCredential(account_id=account.id, user=user, credential=one) for one in records]
+
+
+def _rights_in_question(view: View, account: str) -> Rights:
+    """Return the caller's rights, or those of `account` if one is named.
+
+    Raises:
+        PermissionDenied: the caller may not impersonate that account.
+        NotFound: there is no such account.
+    """
+    call = CALLER.get()
+    own = rights_of_user(view, "", [SUPERUSERS]) if call is None else call.authorize(view)
+    if not account:
+        return own
+    try:
+        user = user_of(view, find_account(view, account))
+    except NotFound:
+        own.require(needed_to_impersonate(account, ()))  # others do not learn which accounts exist
+        raise
+    if user == own.user:
+        return own
+    own.require(needed_to_impersonate(user, ()))
+    return rights_of_user(view, user)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.manager.api.accounts import Accounts
+from swarmpy.manager.api.audit import Audit
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.configs import Configs
 from swarmpy.manager.api.cron_jobs import CronJobs
@@ -17,6 +18,7 @@ from swarmpy.manager.api.logs import Logs
 from swarmpy.manager.api.networks import Networks
 from swarmpy.manager.api.nodes import Nodes
 from swarmpy.manager.api.objects import Objects
+from swarmpy.manager.api.port_forward import PortForward
 from swarmpy.manager.api.rebalance import Rebalance
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.rollouts import Rollouts
@@ -31,15 +33,17 @@ from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Watch
 from swarmpy.manager.lead import Lead
 from swarmpy.manager.seat import Seat
+from swarmpy.seams import Transport
 
 
-def control_parts(seat: Seat, lead: Callable[[], Lead]) -> list[object]:
+def control_parts(seat: Seat, lead: Callable[[], Lead], transport: Transport) -> list[object]:
     """Return what answers service Control, together: each method in exactly one of them."""
     return [
         *(noun(seat) for noun in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         *(noun(seat) for noun in (Configs, Secrets, Registries, Networks, LoadBalancers)),
         *(noun(seat) for noun in (Volumes, Stacks, Images)),
-        *(noun(seat) for noun in (Objects, Accounts)),
+        *(noun(seat) for noun in (Objects, Accounts, PortForward)),
         *(noun(seat) for noun in (Explain, Rebalance, Watch, Events)),
         *(noun(seat, lead) for noun in (Nodes, Logs, Exec, Usage, Routes)),
+        Audit(seat, transport),
     ]

@@ -54,6 +54,8 @@ class AccountCall:
 
 CALLER: ContextVar[AccountCall | None] = ContextVar("caller", default=None)
 """Set for the task that answers an account. None: a manager, or a user of its socket."""
+ACTOR: ContextVar[str] = ContextVar("actor", default="")
+"""The user whose call is being answered, for revision histories. Empty in controllers."""
 
 
 def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:

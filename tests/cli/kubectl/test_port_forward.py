@@ -1,36 +1,95 @@
-"""A port of this machine leads to one of a pod."""
-
-from __future__ import annotations
+"""A local port leads through the managers to a port of a pod."""
 
 import asyncio
 import re
+from contextlib import asynccontextmanager
 
 import pytest
+from grpc.aio import insecure_channel
 
-from swarmpy.cli.kubectl.port_forward import _serve
+from swarmpy.cli.kubectl.port_forward import _forward
+from swarmpy.client.client import Client
+from swarmpy.client.connection import Connection
+from swarmpy.errors import NotFound, PermissionDenied, Unavailable, WrongState
+from swarmpy.facade.kubernetes.pod_ports import pod_ports
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, PortBinding
+from swarmpy.testing import builders
+from tests.manager.one_manager import put
+from tests.manager.tenants import tenants
+
+POD = {"status": {"hostIP": "127.0.0.1"}}
 
 
-async def shout(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def shout(reader, writer):
     writer.write((await reader.read()).upper())
-    writer.write_eof()
+    await writer.drain()
     writer.close()
 
 
-async def test_what_is_sent_arrives_and_comes_back(capsys: pytest.CaptureFixture[str]) -> None:
-    pod = await asyncio.start_server(shout, "127.0.0.1", 0)
-    there = pod.sockets[0].getsockname()[1]
-    forwarding = asyncio.create_task(_serve("127.0.0.1", 0, "127.0.0.1", there))
-    said = ""
-    while not said:
-        await asyncio.sleep(0)
-        said = capsys.readouterr().out
-    found = re.fullmatch(rf"Forwarding from 127\.0\.0\.1:(\d+) -> 127\.0\.0\.1:{there}\n", said)
-    assert found is not None
-    reader, writer = await asyncio.open_connection("127.0.0.1", int(found[1]))
-    writer.write(b"hello")
+@asynccontextmanager
+async def running_pod():
+    """Yield the swarm, a client of its leader, a task of b, and the task's server."""
+    async with tenants() as swarm, await asyncio.start_server(shout, "127.0.0.1", 0) as server:
+        node = builders.node("w9")
+        node.status.address = "127.0.0.1"
+        task = builders.task("t1", of=swarm.service("b_web"), on="w9", state=TASK_STATE_RUNNING)
+        task.status.ports.append(
+            PortBinding(target=80, host_port=server.sockets[0].getsockname()[1])
+        )
+        await put(swarm.store, nodes=[node], tasks=[task])
+        async with Client(Connection([swarm.managers.addresses["m1"]], insecure_channel)) as client:
+            yield swarm, client, task, server
+
+
+async def exchange(ends, data):
+    reader, writer = ends
+    writer.write(data)
     writer.write_eof()
-    assert await reader.read() == b"HELLO"
-    writer.close()
-    forwarding.cancel()
-    await asyncio.gather(forwarding, return_exceptions=True)
-    pod.close()
+    try:
+        return await reader.read()
+    finally:
+        writer.close()
+
+
+async def test_a_megabyte_arrives_and_the_reply_follows_the_half_close(capsys):
+    async with running_pod() as (_, client, task, _):
+        forwarding = asyncio.create_task(
+            _forward("127.0.0.1", pod_ports(client, POD, task), [(0, 80)])
+        )
+        while not (found := re.search(r"from 127\.0\.0\.1:(\d+) -> 80\n", capsys.readouterr().out)):
+            await asyncio.sleep(0.01)
+        ends = await asyncio.open_connection("127.0.0.1", int(found[1]))
+        assert await exchange(ends, b"hello" * 200_000) == b"HELLO" * 200_000
+        forwarding.cancel()
+        await asyncio.gather(forwarding, return_exceptions=True)
+
+
+async def test_an_undeclared_port_and_a_closed_one_are_errors():
+    async with running_pod() as (_, client, task, server), pod_ports(client, POD, task) as ports:
+        with pytest.raises(NotFound, match="declares no port 81"):
+            await ports.connect(81)
+        server.close()
+        with pytest.raises(Unavailable, match="port 80"):
+            await ports.connect(80)
+
+
+async def test_an_account_needs_the_permission_in_the_pods_namespace():
+    async with running_pod() as (swarm, _, task, _):
+        [account] = swarm.store.view.accounts
+        who = [("who", f"account:{account.id}")]
+        connection = Connection([swarm.managers.addresses["m1"]], insecure_channel, metadata=who)
+        async with Client(connection) as ed, pod_ports(ed, POD, task) as ports:
+            with pytest.raises(PermissionDenied, match="may not create pods/portforward"):
+                await ports.connect(80)
+            await swarm.bind("edit", "b")
+            assert await exchange(await ports.connect(80), b"x") == b"X"
+
+
+async def test_with_an_older_leader_the_node_is_called_directly():
+    class OlderLeader:
+        async def port_forward(self, *_):
+            raise WrongState("the node that answers does not know this call")
+            yield
+
+    async with running_pod() as (_, _, task, _), pod_ports(OlderLeader(), POD, task) as ports:
+        assert await exchange(await ports.connect(80), b"x") == b"X"

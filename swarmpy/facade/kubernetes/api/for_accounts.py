@@ -16,9 +16,12 @@ from starlette.types import Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from swarmpy.client.client import Client
+from swarmpy.core.audit import ANONYMOUS, printable
+from swarmpy.facade.kubernetes.api.caller_metadata import source_of
 from swarmpy.facade.kubernetes.api.last_applied import LastApplied
 from swarmpy.facade.kubernetes.api.server import Api
 from swarmpy.facade.kubernetes.api.status import failure
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 
 CERTIFICATE = "swarmpy.certificate"
@@ -32,11 +35,15 @@ class ForAccounts:
     """An ASGI app that is one `Api` for each credential."""
 
     def __init__(
-        self, client_of: Callable[[PeerCertificate], Client], now_s: Callable[[], float]
+        self,
+        client_of: Callable[[PeerCertificate], Client],
+        now_s: Callable[[], float],
+        audit: Callable[[AuditEntry], None],
     ) -> None:
         """`client_of` returns a client that has the rights of this certificate's account."""
         self._client_of = client_of
         self._now_s = now_s
+        self._audit = audit
         self._apps: dict[x509.Certificate, tuple[Client, Starlette]] = {}
         self._applied: defaultdict[str, LastApplied] = defaultdict(LastApplied)
         """By account: a new credential continues where the previous one stopped."""
@@ -47,6 +54,7 @@ class ForAccounts:
         if shown is None or not peer_of_certificate(shown).account_id or self._has_expired(shown):
             why = "show the certificate of an account: kubectl create token NAME --kubeconfig"
             refusal = JSONResponse(failure(401, "Unauthorized", why), 401)
+            self._audit(_unauthenticated(scope))
             await refusal(scope, receive, send)
             return
         if shown not in self._apps:
@@ -67,6 +75,18 @@ class ForAccounts:
             await client.close()
 
 
+def _unauthenticated(scope: Scope) -> AuditEntry:
+    return AuditEntry(
+        api="kubernetes",
+        user=ANONYMOUS,
+        source=source_of(scope),
+        verb=printable(scope.get("method", "get").lower()),
+        objects=[printable(scope["path"])],
+        outcome=AUDIT_OUTCOME_DENIED,
+        error="no valid certificate of an account",
+    )
+
+
 class _ShowsCertificate(H11Protocol):
     """Lets the app know who is at the other end; ASGI has no word for it yet."""
 
@@ -84,6 +104,7 @@ async def serve(listening: socket.socket, context: ssl.SSLContext, app: ForAccou
         lifespan="off",
         log_config=None,
         access_log=False,
+        proxy_headers=False,  # X-Forwarded-For must not change the audited address
         ssl_context_factory=lambda _config, _default: context,
         limit_concurrency=CALLS_AT_ONCE,
         timeout_graceful_shutdown=FAREWELL_S,

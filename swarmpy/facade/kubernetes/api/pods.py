@@ -17,7 +17,7 @@ from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.facade.kubernetes.api.asked import number
 from swarmpy.facade.kubernetes.api.place import Place
-from swarmpy.facade.kubernetes.api.port_forward import Ports, forward
+from swarmpy.facade.kubernetes.api.port_forward import forward_to_pod
 from swarmpy.facade.kubernetes.api.reviews import require
 from swarmpy.facade.kubernetes.api.status import failure, status_of
 from swarmpy.facade.kubernetes.swarm import Object
@@ -57,7 +57,7 @@ async def inside(
     if place.part != "portforward":
         return partial(run, client, pod)
     await require(client, place, "create")
-    return partial(forward, Ports(pod, await client.task(pod["metadata"]["uid"])))
+    return partial(forward_to_pod, client, pod, await client.task(pod["metadata"]["uid"]))
 
 
 async def run(client: Client, pod: Object, socket: WebSocket) -> None:

@@ -16,36 +16,25 @@ from functools import partial
 
 from starlette.websockets import WebSocket, WebSocketState
 
-from swarmpy.errors import SwarmPyError, Unavailable
+from swarmpy.client.client import Client
+from swarmpy.errors import SwarmPyError
 from swarmpy.facade.kubernetes.api.spdy import Frame, Spdy
-from swarmpy.facade.kubernetes.node_ports import node_port
+from swarmpy.facade.kubernetes.pod_ports import Ends, PodPorts, pod_ports
 from swarmpy.facade.kubernetes.swarm import Object
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.task_group import TaskGroup
 
 TUNNEL, CHANNELS = "SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io"
 PIECE_BYTES = 64 * 1024
-CONNECT_S = 5.0
-Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class Ports:
-    """Those of one pod: each answers somewhere on its node."""
-
-    def __init__(self, pod: Object, task: Task) -> None:
-        self._host = pod["status"].get("hostIP", "")
-        self._task = task
-
-    async def connect(self, port: int) -> Ends:
-        """Raise NotFound where the pod declares no such port, Unavailable where nobody answers."""
-        try:
-            async with asyncio.timeout(CONNECT_S):
-                return await asyncio.open_connection(self._host, node_port(self._task, port))
-        except OSError as error:
-            raise Unavailable(f"port {port}: {error.strerror or 'no answer'}") from error
+async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSocket) -> None:
+    """Serve a port-forward request for a pod."""
+    async with pod_ports(client, pod, task) as ports:
+        await forward(ports, socket)
 
 
-async def forward(ports: Ports, socket: WebSocket) -> None:
+async def forward(ports: PodPorts, socket: WebSocket) -> None:
     """Serve until the other end hangs up."""
     if TUNNEL in socket.scope["subprotocols"]:
         await socket.accept(TUNNEL)
@@ -65,7 +54,7 @@ async def _pour(reader: asyncio.StreamReader, send: Callable[[bytes], Awaitable[
         await send(data)
 
 
-async def _channels(ports: Ports, socket: WebSocket) -> None:
+async def _channels(ports: PodPorts, socket: WebSocket) -> None:
     """Serve one connection to each port that is asked for, until the pod has ended all of them."""
     asked = socket.query_params.getlist("ports")
     numbers = [int(text) for one in asked for text in one.split(",") if text.isdecimal()]
@@ -110,7 +99,7 @@ async def _send(socket: WebSocket, channel: int, data: bytes) -> None:
 class _Tunnel:
     """Every connection of one `kubectl port-forward`."""
 
-    def __init__(self, ports: Ports, socket: WebSocket) -> None:
+    def __init__(self, ports: PodPorts, socket: WebSocket) -> None:
         self._ports = ports
         self._socket = socket
         self._spdy = Spdy()

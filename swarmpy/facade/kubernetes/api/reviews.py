@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from swarmpy.client.client import Client
-from swarmpy.errors import NotFound, PermissionDenied
+from swarmpy.errors import NotFound
 from swarmpy.facade.kubernetes.api.place import Place
 from swarmpy.facade.kubernetes.swarm import Object
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -28,6 +28,20 @@ async def _what_may_be_done(client: Client, review: Object) -> Object:
     if answer.allowed:
         return {"allowed": True}
     return {"allowed": False, "reason": f"no role of {answer.user} has {answer.missing}"}
+
+
+async def _list_rules(client: Client, review: Object) -> Object:
+    rules = await client.access_rules(str(review.get("spec", {}).get("namespace", "")))
+    resource_rules = [
+        {
+            "verbs": list(rule.verbs),
+            "apiGroups": list(rule.groups),
+            "resources": list(rule.resources),
+            "resourceNames": list(rule.names),
+        }
+        for rule in rules
+    ]
+    return {"resourceRules": resource_rules, "nonResourceRules": [], "incomplete": False}
 
 
 async def _who_it_is(client: Client, _: Object) -> Object:
@@ -51,6 +65,12 @@ REVIEWS = (
         _what_may_be_done,
     ),
     Review(
+        "authorization.k8s.io/v1",
+        "selfsubjectrulesreviews",
+        "SelfSubjectRulesReview",
+        _list_rules,
+    ),
+    Review(
         "authentication.k8s.io/v1",
         "selfsubjectreviews",
         "SelfSubjectReview",
@@ -72,6 +92,4 @@ async def require(client: Client, place: Place, verb: str) -> None:
     question = place.question(verb)
     if place.part:
         question.resource += f"/{place.part}"
-    answer = await client.check_access(question)
-    if not answer.allowed:
-        raise PermissionDenied(f"no role of {answer.user} has {answer.missing}")
+    await client.check_access(question, enforce=True)

@@ -30,6 +30,7 @@ from swarmpy.facade.kubernetes.api.asked import (
     wanted,
     wants_table,
 )
+from swarmpy.facade.kubernetes.api.caller_metadata import CallerMetadata
 from swarmpy.facade.kubernetes.api.deleting import delete
 from swarmpy.facade.kubernetes.api.last_applied import LastApplied
 from swarmpy.facade.kubernetes.api.options import (
@@ -97,7 +98,8 @@ class Api:
             Route("/{path:path}", self._answer, methods=METHODS),
         ]
         named = Middleware(TrustedHostMiddleware, allowed_hosts=hosts)
-        return Starlette(routes=routes, middleware=[named, Middleware(WarningHeaders)])
+        caller = Middleware(CallerMetadata, client=self._client)
+        return Starlette(routes=routes, middleware=[named, Middleware(WarningHeaders), caller])
 
     async def _answer(self, request: Request) -> Response:
         try:

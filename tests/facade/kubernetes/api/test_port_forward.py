@@ -9,8 +9,9 @@ from typing import Any, cast
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.api.port_forward import TUNNEL, Ends, Ports, forward
+from swarmpy.facade.kubernetes.api.port_forward import TUNNEL, forward
 from swarmpy.facade.kubernetes.api.spdy import Spdy
+from swarmpy.facade.kubernetes.pod_ports import Ends, PodPorts
 from tests.facade.kubernetes.api.test_spdy import Kubectl
 
 
@@ -36,7 +37,7 @@ class FakeSocket:
             self.frames.put_nowait((frame.stream, frame.data, frame.ends))
 
 
-class OnePort(Ports):
+class OnePort(PodPorts):
     def __init__(self, port: int) -> None:
         self._port = port
 

@@ -1,0 +1,202 @@
+"""Decides which control API calls are audited, describes them, and filters audit entries."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+from typing import Any, Final
+
+from swarmpy.errors import (
+    InvalidInput,
+    OutcomeUnknown,
+    PermissionDenied,
+    SwarmPyError,
+    TokenRefused,
+)
+from swarmpy.pb.audit_pb2 import (
+    AUDIT_OUTCOME_DENIED,
+    AUDIT_OUTCOME_FAILED,
+    AUDIT_OUTCOME_SUCCEEDED,
+    AUDIT_OUTCOME_UNKNOWN,
+    AuditEntries,
+    AuditEntry,
+    AuditQuery,
+)
+from swarmpy.pb.control_pb2 import (
+    ApplyObjectsRequest,
+    CheckAccessRequest,
+    DeleteObjectsRequest,
+    ExecClientFrame,
+    WatchRequest,
+)
+
+ADMINISTRATOR: Final = "system:admin"
+"""The user name of callers with a manager's socket or certificate."""
+ANONYMOUS: Final = "system:anonymous"
+NODE_USER: Final = "system:node:"
+
+OBJECTS_MAX: Final = 100
+TEXT_MAX: Final = 500
+LIMIT_DEFAULT: Final = 100
+LIMIT_MAX: Final = 10_000
+RESPONSE_MAX_BYTES: Final = 3 << 20
+"""Below gRPC's default message limit."""
+
+READ_PREFIXES: Final = (
+    "Get", "List", "Explain", "Check", "Logs", "Watch", "Measure", "Resolve",
+)  # fmt: skip
+"""Any other call counts as mutating, so a new one is audited unless it is listed here."""
+SECRET_READS: Final = frozenset({"GetSecret", "ListSecrets", "GetUnlockKey", "GetBackup"})
+NAME_FIELDS: Final = frozenset({
+    "service", "stack", "node", "task", "cron_job", "config", "secret", "network", "volume",
+    "load_balancer", "registry", "route", "account", "target", "id",
+})  # fmt: skip
+"""The request fields that name an object. No other text of a request is ever recorded."""
+
+
+def is_always_audited(call: str) -> bool:
+    """Return whether a call is recorded whatever it asks for and however it ends."""
+    return call in SECRET_READS or not call.startswith(READ_PREFIXES)
+
+
+def reads_secrets(request: WatchRequest) -> bool:
+    """Return whether a watch is for secrets. One that lists its `reads` is judged by them."""
+    if request.reads:
+        return any(question.resource == "secrets" for question in request.reads)
+    return not request.tables or "secrets" in request.tables
+
+
+def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str], str]) -> None:
+    """Fill in the verb and objects of a call. `name_of` turns a row id into a name."""
+    verb, *words = re.findall("[A-Z][a-z]*", call.replace("PortForward", "Portforward"))
+    if verb == "Batch":
+        verb, *words = words
+    entry.verb = verb.lower()
+    entry.dry_run = getattr(request, "dry_run", False)
+    kind = _singular("-".join(words).lower())
+    questions = _questions(request)
+    if questions:
+        entry.verb = printable(questions[0].verb)
+    names = _named_by_questions(questions) if questions else _objects(kind, request, name_of)
+    entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
+    if omitted := sum(1 for _ in names):
+        entry.objects.append(f"and {omitted} more")
+    if not entry.objects and kind:
+        entry.objects.append(kind)
+
+
+def _questions(request: Any) -> list[Any]:
+    if isinstance(request, WatchRequest):
+        return list(request.reads)
+    if isinstance(request, CheckAccessRequest) and request.HasField("question"):
+        return [request.question]
+    return []
+
+
+def _named_by_questions(questions: Iterable[Any]) -> Iterator[str]:
+    for one in questions:
+        name = f"{one.namespace}_{one.name or '*'}" if one.namespace else one.name or "*"
+        resource, slash, subresource = one.resource.partition("/")
+        yield f"{_singular(resource)}/{name}{slash}{subresource}"
+
+
+def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator[str]:
+    match request:
+        case ApplyObjectsRequest():
+            yield from (f"stack/{name}" for name in request.declared)
+            for holder in (request, *request.stacks):
+                yield from _specs_in(holder)
+            yield from (f"service/{one.service or one.stack + '_*'}" for one in request.care)
+        case DeleteObjectsRequest():
+            yield from (f"{one.kind.replace(' ', '-')}/{one.name}" for one in request.objects)
+        case ExecClientFrame():
+            yield f"task/{name_of(request.start.task_id)}"
+        case WatchRequest():
+            yield from (f"{_singular(table)}/*" for table in request.tables or ["*"])
+        case _:
+            for field, value in request.ListFields():
+                if field.name in NAME_FIELDS and isinstance(value, str):
+                    own = kind if field.name == "id" else field.name.replace("_", "-")
+                    yield f"{own}/{name_of(value)}"
+                elif field.name in {"spec", "specs"} and not hasattr(request, "service"):
+                    yield from (
+                        f"{kind}/{one.name}" for one in (value if field.is_repeated else [value])
+                    )
+
+
+def _specs_in(holder: Any) -> Iterator[str]:
+    for field, value in holder.ListFields():
+        spec = field.message_type
+        if spec is not None and spec.name.endswith("Spec") and field.name != "stacks":
+            yield from (f"{_singular(field.name)}/{one.name}" for one in value)
+
+
+def _singular(plural: str) -> str:
+    plural = plural.replace("_", "-")
+    return (
+        re.sub("ies$", "y", plural)
+        if plural.endswith("ies")
+        else re.sub("(?<=ss)es$|(?<!s)s$", "", plural)
+    )
+
+
+def conclude(entry: AuditEntry, error: BaseException | None) -> None:
+    """Fill in the outcome. Only a denial's message is kept: others may quote request content."""
+    if error is None:
+        entry.outcome = AUDIT_OUTCOME_SUCCEEDED
+    elif isinstance(error, PermissionDenied | TokenRefused):
+        entry.outcome, entry.error = AUDIT_OUTCOME_DENIED, printable(error.message)
+    else:
+        is_known = isinstance(error, SwarmPyError) and not isinstance(error, OutcomeUnknown)
+        entry.outcome = AUDIT_OUTCOME_FAILED if is_known else AUDIT_OUTCOME_UNKNOWN
+        entry.error = type(error).__name__
+
+
+def printable(text: str) -> str:
+    """Return a caller's text shortened, and with control characters escaped for terminals."""
+    text = text[:TEXT_MAX]
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+def limit_of(query: AuditQuery) -> int:
+    """Return how many entries a query asks for. Raises InvalidInput."""
+    if query.limit > LIMIT_MAX:
+        raise InvalidInput(
+            f"limit: is {query.limit}, expected at most {LIMIT_MAX}",
+            remedy="read older entries in a second query, with --until",
+        )
+    return query.limit or LIMIT_DEFAULT
+
+
+def matches(query: AuditQuery, entry: AuditEntry) -> bool:
+    """Return whether an entry passes all filters of a query."""
+    return (
+        query.since_ms <= entry.at_ms <= (query.until_ms or entry.at_ms)
+        and (query.user in entry.user or query.user in entry.impersonated_user)
+        and query.source in {"", entry.source}
+        and query.verb in {"", entry.verb}
+        and (not query.object or any(query.object in one for one in entry.objects))
+        and (not query.HasField("outcome") or query.outcome == entry.outcome)
+    )
+
+
+def merge(parts: Iterable[AuditEntries], limit: int) -> AuditEntries:
+    """Return the newest entries of all parts that fit into one response, oldest first."""
+    merged, entries = AuditEntries(), list[AuditEntry]()
+    for part in parts:
+        entries += part.entries
+        merged.truncated |= part.truncated
+        merged.warnings.extend(part.warnings)
+    entries.sort(key=lambda entry: entry.at_ms)
+    start, size = len(entries), 0
+    while start > max(0, len(entries) - limit):
+        size += entries[start - 1].ByteSize()
+        if size > RESPONSE_MAX_BYTES:
+            break
+        start -= 1
+    merged.entries.extend(entries[start:])
+    merged.truncated |= start > 0
+    return merged

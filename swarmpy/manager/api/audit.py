@@ -1,0 +1,66 @@
+"""Searches the audit log: the leader queries every manager and merges the results."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from swarmpy.core.audit import limit_of, merge
+from swarmpy.errors import SwarmPyError
+from swarmpy.manager.events import name_of
+from swarmpy.manager.seat import Seat
+from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
+from swarmpy.pb.audit_pb2_grpc import AuditStub
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.seams import Transport
+from swarmpy.task_group import TaskGroup
+
+READ_TIMEOUT_S: Final = 20.0
+"""Enough to search full files on a slow machine, and less than the SDK's deadline."""
+
+
+class LocalAudit:
+    """Implements service Audit."""
+
+    def __init__(self, seat: Seat) -> None:
+        self._log = seat.audit
+
+    async def read_audit_log(self, request: AuditQuery) -> AuditEntries:
+        if self._log is None:
+            return AuditEntries()
+        return await asyncio.to_thread(self._log.read, request)
+
+
+class Audit:
+    def __init__(self, seat: Seat, transport: Transport) -> None:
+        self._seat = seat
+        self._transport = transport
+
+    async def list_audit_entries(self, request: AuditQuery) -> AuditEntries:
+        """Return matching entries. A manager that cannot be read causes a warning."""
+        limit = limit_of(request)
+        async with TaskGroup() as group:
+            reads = [group.create_task(self._read(node, request)) for node in self._seat.managers()]
+        return merge((read.result() for read in reads), limit)
+
+    async def _read(self, node: Node, query: AuditQuery) -> AuditEntries:
+        try:
+            if node.id == self._seat.node_id:
+                result = await LocalAudit(self._seat).read_audit_log(query)
+            else:
+                result = await self._read_remote(node.manager.api_address, query)
+        except (SwarmPyError, OSError) as error:
+            result = AuditEntries(warnings=[f"its entries are missing: {error}"])
+        result.warnings[:] = [f"manager {name_of(node)}: {text}" for text in result.warnings]
+        return result
+
+    async def _read_remote(self, address: str, query: AuditQuery) -> AuditEntries:
+        channel = self._transport.channel(address)
+        try:
+            with errors_from_the_wire():
+                read: Any = AuditStub(channel).ReadAuditLog
+                result: AuditEntries = await read(query, timeout=READ_TIMEOUT_S)
+                return result
+        finally:
+            await channel.close(None)

@@ -1,0 +1,68 @@
+"""gRPC metadata that applies to all calls of a block: impersonation, and the client's address.
+
+An SDK client is shared by many callers, for example by all requests of the Kubernetes API, so
+these values live in context variables and not in the client.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from swarmpy.errors import InvalidInput
+
+IMPERSONATE: Final = "swarmpy-impersonate"
+KUBERNETES_SOURCE: Final = "swarmpy-kubernetes-source"
+"""The address of the Kubernetes API client. Managers believe it on their local socket only."""
+
+Metadata: TypeAlias = tuple[tuple[str, str], ...]
+
+_CURRENT: ContextVar[Metadata] = ContextVar("call_metadata", default=())
+
+
+class Impersonation(NamedTuple):
+    """The user, and optionally the groups, whose permissions apply instead of the caller's."""
+
+    user: str
+    groups: tuple[str, ...] = ()
+
+    def encode(self) -> str:
+        return json.dumps([self.user, *self.groups])
+
+
+def impersonation_in(metadata: Mapping[str, Any]) -> Impersonation | None:
+    """Return whom a call impersonates. Raises InvalidInput if the metadata is malformed."""
+    if IMPERSONATE not in metadata:
+        return None
+    try:
+        names = json.loads(metadata[IMPERSONATE])
+    except (ValueError, RecursionError):
+        names = None
+    if not (isinstance(names, list) and names and all(map(_is_name, names))):
+        raise InvalidInput(
+            "impersonation needs a user name, optionally followed by group names",
+            remedy="use --as USER, and --as-group GROUP only together with it",
+        )
+    return Impersonation(names[0], tuple(names[1:]))
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and value != "" and value.isprintable()
+
+
+@contextmanager
+def attached(key: str, value: str) -> Iterator[None]:
+    """Send a metadata item with every SDK call made in the block."""
+    token = _CURRENT.set((*(one for one in _CURRENT.get() if one[0] != key), (key, value)))
+    try:
+        yield
+    finally:
+        _CURRENT.reset(token)
+
+
+def current() -> Metadata:
+    """Return the items of the enclosing `attached` blocks."""
+    return _CURRENT.get()
