@@ -155,6 +155,7 @@ class Node:
                 parts.create_task(serve_metrics(settings.metrics_port, ingress), name="metrics")
                 parts.create_task(self._play_roles(node_key, seal, gossip), name="role")
         finally:
+            self._status.forget_agent()
             await runtime.close()
 
     def _name_server(self) -> NamesThread | None:

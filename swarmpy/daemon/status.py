@@ -48,6 +48,10 @@ class NodeStatus:
     def watch_agent(self, session: SessionState, runtime: Runtime) -> None:
         self._session, self._runtime = session, runtime
 
+    def forget_agent(self) -> None:
+        """Stop asking the runtime, which is about to be closed."""
+        self._session = self._runtime = None
+
     async def get(self) -> GetStatusResponse:
         """Return the node's readiness. Takes a few seconds if the engine hangs."""
         engine = await self._engine()
