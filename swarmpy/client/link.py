@@ -159,7 +159,7 @@ class Link:
         async def check_health() -> None:
             # An error is a response too, or it means that the calls have failed by themselves.
             with suppress(grpc.RpcError, grpc.aio.UsageError):
-                await self.channel.unary_unary(HEALTH_CHECK)(b"")
+                await self.channel.unary_unary(HEALTH_CHECK, None, None)(b"")
             alive.set()
 
         async def try_to_connect(address: str) -> None:
