@@ -16,7 +16,7 @@ from swarmpy.manager.join_server import JoinServer
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.disk import LocalDisk
-from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, RAFT_PROTOCOL, ClusterPort
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.dial import hang_up
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.rpc.stream_pair import streams_of
@@ -108,10 +108,10 @@ async def test_raft_finds_a_moved_peer_and_refuses_a_removed_one(caller, answer)
         transport.write(b"linked")
 
     port = manager("m1")
-    RaftPort(port, lambda: {"removed"}, list).register(RAFT_PROTOCOL, greet)
+    RaftPort(port, lambda: {"removed"}, list).register("swarmpy-raft/1", greet)
     async with listening(port) as address:
         recorded = address.replace("127.0.0.1", "127.0.0.2")
         dialler = RaftPort(manager(caller), set, lambda: ["127.0.0.1"])
-        reader, writer = streams_of(await dialler.dial(recorded, RAFT_PROTOCOL, "m1"))
+        reader, writer = streams_of(await dialler.dial(recorded, "swarmpy-raft/1", "m1"))
         assert await reader.read() == answer
         await hang_up(writer)
