@@ -25,6 +25,7 @@ from swarmpy.errors import (
     NotLeader,
     OutcomeUnknown,
     SwarmPyError,
+    TimedOut,
     Unavailable,
 )
 from swarmpy.pb.control_pb2 import ListNodesRequest
@@ -139,8 +140,8 @@ class Connection:
         """Return the answer to a call that changes something; it happens at most once.
 
         Raises:
-            OutcomeUnknown: the connection broke or timed out before the answer; it may have
-                happened.
+            OutcomeUnknown: the connection broke before the answer; it may have happened.
+            TimedOut: there was no answer in time; it may have happened too.
         """
 
         async def once() -> A:
@@ -283,7 +284,9 @@ def _errors_after_sending() -> Iterator[None]:
         cause = error.__cause__
         is_open = isinstance(cause, grpc.aio.AioRpcError) and leaves_outcome_open(cause)
         if is_open or type(error) in {Unavailable, DaemonUnreachable}:
-            raise OutcomeUnknown(
+            # A deadline stays a TimedOut: programs rely on that class and on exit code 5.
+            raised = TimedOut if isinstance(error, TimedOut) else OutcomeUnknown
+            raise raised(
                 f"the call ended before the answer came: {error.message}",
                 remedy="it may have happened: look, and repeat the command if it did not",
             ) from error

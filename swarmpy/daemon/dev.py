@@ -36,8 +36,8 @@ HTTP_PORT, HTTPS_PORT = 8000, 8443
 """Of the nodes' ingress routers: nobody need be root."""
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
-REQUESTS_MAX = 200
-"""Requests made to see every replica answer."""
+REQUEST_PAUSE_S = 0.02
+"""Between the requests that check that every replica answers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +209,8 @@ def _answers(url: str, replicas: int) -> int:
         Unhealthy: fewer than there are replicas.
     """
     pages: set[bytes] = set()
-    for _ in range(REQUESTS_MAX):
+    deadline = time.monotonic() + READY_TIMEOUT_S
+    while time.monotonic() < deadline:  # a running task may not listen yet
         done = subprocess.run(
             ["curl", "-sf", "--max-time", "5", url], capture_output=True, check=False
         )
@@ -217,6 +218,7 @@ def _answers(url: str, replicas: int) -> int:
         pages.discard(b"")
         if len(pages) >= replicas:
             return len(pages)
+        time.sleep(REQUEST_PAUSE_S)
     raise Unhealthy(f"{url}: {len(pages)} of {replicas} replicas answer", remedy="swarmpy why")
 
 

@@ -12,7 +12,7 @@ from swarmpy.client import connection
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
-from swarmpy.errors import NoLeader, NotFound, NotLeader, OutcomeUnknown
+from swarmpy.errors import NoLeader, NotFound, NotLeader, OutcomeUnknown, TimedOut
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from tests.client.fake_control import FakeControl, serving
@@ -98,10 +98,10 @@ async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(tmp_p
     assert other.calls == ["ListNodes"]
 
 
-async def test_a_write_that_times_out_has_an_unknown_outcome(tmp_path, monkeypatch):
+async def test_a_write_that_times_out_says_that_it_may_have_happened(tmp_path, monkeypatch):
     monkeypatch.setattr(connection, "CALL_S", 0.2)
     async with serving(Slow(), tmp_path / "slow.sock"), client_of(tmp_path, "slow") as client:
-        with pytest.raises(OutcomeUnknown):
+        with pytest.raises(TimedOut, match="it may have happened"):
             await client.create_service(web())
 
 
