@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, TypeAlias
 
-from swarmpy.core.access import EVERYTHING
+from swarmpy.core.access import EVERYTHING, USE
 from swarmpy.core.file_versions import family_of
+from swarmpy.core.image_name import registry_of
 from swarmpy.core.resources import resource_of
 from swarmpy.manager.api.file_versions import versions
 from swarmpy.manager.api.find import find_target, find_task
@@ -178,7 +179,16 @@ def _deleted(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuesti
 
 def _resolved(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuestion]:
     """A lookup uses the swarm's registry credentials, as updating a service's image does."""
-    return _to_service("patch")(view, request) if request.service else (EVERYTHING,)
+    if not request.service:
+        yield EVERYTHING
+        return
+    yield from _to_service("patch")(view, request)
+    namespace = namespace_of(view, view.services.resolve(request.service))
+    for registry in map(registry_of, request.images):
+        if view.registry_credentials.by("registry", registry):
+            yield AccessQuestion(
+                verb=USE, resource="registrycredentials", namespace=namespace, name=registry
+            )
 
 
 NEEDS: Mapping[str, Need] = {

@@ -328,3 +328,21 @@ async def test_a_name_that_is_also_the_prefix_of_an_own_id_removes_nothing_forei
     await put(swarm.store, secrets=[own, Secret(id="s", number=2, spec={"name": "db.2"})])
     with pytest.raises(PermissionDenied, match="delete secrets 'db'"):
         await swarm.ed.remove_secret("db")
+
+
+async def test_volume_reattachment_and_tag_lookups_need_rights_on_their_object(swarm):
+    with pytest.raises(PermissionDenied, match="patch persistentvolumeclaims 'data'"):
+        await swarm.ed.reattach_volume("b_data", "w1")
+    for name in ("", "b_web"):
+        with pytest.raises(PermissionDenied):
+            await swarm.ed.resolve_images(["hello"], service=name)
+
+
+async def test_a_tag_lookup_needs_the_right_to_use_the_registry_login(swarm):
+    rule = {"verbs": ["patch"], "groups": ["*"], "resources": ["*"]}
+    await swarm.admin.apply_objects(ApplyObjectsRequest(roles=[{"name": "p", "rules": [rule]}]))
+    await swarm.bind("p", "b")
+    await swarm.admin.login_registry("registry.test", "user", "password")
+    await swarm.ed.resolve_images(["hello"], service="b_web")
+    with pytest.raises(PermissionDenied, match="use registrycredentials"):
+        await swarm.ed.resolve_images(["registry.test/app"], service="b_web")

@@ -37,6 +37,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveSecretRequest": "secret",
         "RemoveLoadBalancerRequest": "load_balancer",
         "ExecRequest": "task_id container",
+        "PortForwardFrame": "task port",
+        "ReattachVolumeRequest": "volume",
+        "ResolveImagesRequest": "service images",
         "ServiceCare": "stack",
         "ServiceSpec": "kind",
     },
@@ -54,6 +57,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
         "Placement": "constraints spread",
+        "ReattachVolumeRequest": "node",
         "NodePreference": "constraint",
         "Toleration": "key operator value effect",
         "TopologySpread": "topology_key",
@@ -181,6 +185,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RouteBackend": "weight mirror_percent",
         "RouteSpec": "filters backends tls policy",
         "RouteTls": "redirect hsts_s",
+        "PortForwardFrame": "data eof",
+        "RemoveTaskRequest": "stop_grace_s",
         "ScaleServiceRequest": "replicas",
         "SecretSpec": "data entries template",
         "ServiceCare": "autoscale disruption",
@@ -207,7 +213,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "parallelism delay_s monitor_s max_failure_ratio failure_action order max_surge "
             "max_unavailable progress_deadline_s"
         ),
-        "UpdateServiceRequest": "version spec reason",
+        "UpdateServiceRequest": "version spec reason image_digests",
         "VolumeSpec": "scope when_deleted when_scaled",
     },
 }
