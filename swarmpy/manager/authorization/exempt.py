@@ -39,7 +39,6 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ExecRequest": "task_id container",
         "PortForwardFrame": "task port",
         "ReattachVolumeRequest": "volume",
-        "ResolveImagesRequest": "service images",
         "ServiceCare": "stack",
         "ServiceSpec": "kind",
     },
