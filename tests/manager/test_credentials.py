@@ -121,5 +121,5 @@ def test_records_are_bounded_and_revocations_are_never_evicted():
     active = [Credential(id=f"a{n}", expires_at_ms=10 + n) for n in range(ACTIVE_MAX)]
     new = Credential(id="new", expires_at_ms=9)
     assert with_issued([*revoked, *active], new, 2) == [*revoked, *active[1:], new]
-    with pytest.raises(WrongState, match="delete the account"):
+    with pytest.raises(WrongState, match="already has 1024 revoked"):
         with_revoked(revoked, Credential(id="x", expires_at_ms=9, revoked_at_ms=2), 2)
