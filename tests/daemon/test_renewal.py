@@ -17,7 +17,7 @@ from swarmpy.manager.join_server import JoinServer
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.disk import LocalDisk
-from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, RAFT_PROTOCOL, ClusterPort
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.dial import hang_up
 from swarmpy.rpc.join_client import rejoin
 from swarmpy.rpc.stream_pair import streams_of
@@ -31,6 +31,7 @@ from tests.manager.stopped_clock import EPOCH_S
 from tests.manager.test_join import NoTransport
 from tests.manager.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
 
+RAFT_PROTOCOL = "swarmpy-raft/1"
 LONG_LIVED = Authority.create("c1", EPOCH_S)
 SEAL = Seal(DataKeys.create(random.Random(1)), "w1", random.Random(2))
 
