@@ -35,7 +35,7 @@ from swarmpy.agent.worker import Worker
 from swarmpy.core.heard import itself
 from swarmpy.core.names.book import DOMAIN
 from swarmpy.errors import NotLeader, SwarmPyError
-from swarmpy.pb.dispatcher_pb2 import GossipAccess, Hello
+from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import ManagerStatus
@@ -99,6 +99,8 @@ class Agent:
     """host:port; empty: this node takes no part in gossip."""
     on_gossip: Callable[[GossipAccess], None] = lambda _access: None
     """Told the keys, and whom to join by."""
+    on_ca: Callable[[CaUpdate], None] = lambda _update: None
+    """Called for each phase of a CA rotation."""
     name_server: NameServer | None = None
     """None: tasks have no containers that could ask it."""
     ingress: Ingress | None = None
@@ -167,6 +169,7 @@ class Agent:
             on_managers=self.on_managers,
             on_role=self.on_role,
             on_gossip=self.on_gossip,
+            on_ca=self.on_ca,
             ways=self.ways,
             trials=self._trials(routes, names, needs),
         )

@@ -33,6 +33,7 @@ from swarmpy.core.protocol_versions import (
 from swarmpy.errors import NotLeader, SwarmPyError, TimedOut, Unavailable
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
+    CaUpdate,
     GossipAccess,
     Heartbeat,
     Hello,
@@ -74,6 +75,7 @@ class Parts:
     on_managers: Callable[[Sequence[str]], Awaitable[None]]
     on_role: Callable[[NodeRole.ValueType], Awaitable[None]]
     on_gossip: Callable[[GossipAccess], None]
+    on_ca: Callable[[CaUpdate], None] = lambda _update: None
     ways: Ways | None = None
     trials: Trials | None = None
 
@@ -156,6 +158,8 @@ class Session:
                     group.create_task(self._play(message.role))
                 case "gossip":
                     parts.on_gossip(message.gossip)
+                case "ca":
+                    parts.on_ca(message.ca)
                 case "probe" | "usage" | "ingress":
                     group.create_task(self._report(message))
                 case "logs" | "exec":

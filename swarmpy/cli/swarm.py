@@ -13,6 +13,7 @@ HERE = {
     "join": "Add this machine to a swarm.",
     "join-token": "Make a token and print, this once, the command that uses it.",
     "update": "Change settings of the swarm.",
+    "ca": "Print the CA certificate, or rotate the CA.",
     "leave": "Take this machine out of its swarm.",
     "unlock": "Open this machine's locked node.",
     "unlock-key": "Show the key that opens locked managers, or make a new one.",

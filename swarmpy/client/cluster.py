@@ -6,6 +6,7 @@ from swarmpy.client.calls import Calls
 from swarmpy.pb.control_pb2 import (
     GetBackupRequest,
     GetUnlockKeyRequest,
+    RotateCaRequest,
     RotateUnlockKeyRequest,
     UpdateClusterRequest,
 )
@@ -46,6 +47,17 @@ class ClusterCalls(Calls):
         """
         request = RotateUnlockKeyRequest(key=key)
         return (await self._connection.write(lambda c: c.RotateUnlockKey, request)).key
+
+    async def rotate_ca(self, *, pause: bool = False) -> Cluster:
+        """Start a CA rotation, or resume a paused one, and return without waiting for it.
+
+        It has finished when `cluster()` has no `ca_rotation`. With `pause` it stops once all
+        nodes trust both roots, so that account credentials can be replaced first.
+
+        Raises:
+            WrongState: a node runs an older version, or it is too late to pause.
+        """
+        return await self._connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
 
     async def backup(self) -> BackupContent:
         """Return everything that the swarm knows, its secrets too: encrypt it before it is

@@ -152,6 +152,7 @@ class SyncClient:
     update_cluster = _answered(Client.update_cluster)
     unlock_key = _answered(Client.unlock_key)
     rotate_unlock_key = _answered(Client.rotate_unlock_key)
+    rotate_ca = _answered(Client.rotate_ca)
     backup = _answered(Client.backup)
     nodes = _answered(Client.nodes)
     explain_network = _answered(Client.explain_network)

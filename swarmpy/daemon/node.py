@@ -133,6 +133,7 @@ class Node:
             on_role=self._on_role,
             gossip_address=settings.gossip_address,
             on_gossip=gossip.heard,
+            on_ca=self._renewal.on_ca_update,
             name_server=names,
             ingress=ingress,
             cluster_domain=settings.cluster_domain,

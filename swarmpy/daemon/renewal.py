@@ -3,6 +3,7 @@
     valid, under 30 days left   RenewCertificate on the leader, over mutual TLS
     invalid, on a manager       signed here, with the CA key in the manager's stored state
     invalid, otherwise          the join protocol, with a proof of possession of the old key
+    a CA rotation               new roots or a new certificate, as the leader instructs
 
 A certificate is invalid once it has expired, and also before its validity begins: it may have
 been issued while the clock was wrong.
@@ -10,8 +11,10 @@ been issued while the clock was wrong.
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import Any
 
 import grpc
 import structlog
@@ -20,7 +23,7 @@ from swarmpy.daemon.conditions import Reason, condition
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, StorageFull, SwarmPyError, TimedOut, Unavailable
-from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest
+from swarmpy.pb.dispatcher_pb2 import CaUpdate, RenewCertificateRequest, ReportCaRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
@@ -30,6 +33,8 @@ from swarmpy.seams import Clock, Disk
 from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import Seal
+from swarmpy.security.trust import issuer_of, root_names
+from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
@@ -68,6 +73,10 @@ class Renewal:
         self._known = known
         self._api_addresses = api_addresses
         self._on_change = on_change
+        self._changing = asyncio.Lock()
+        """Keeps a slow renewal from undoing a later phase of a CA rotation."""
+        self._ca_update = CaUpdate()
+        self._has_ca_update = asyncio.Event()
         self._error: SwarmPyError | None = None
         """Why the invalid certificate was not renewed."""
         self.sign_locally: Callable[[NodeIdentity], Awaitable[NodeIdentity]] | None = None
@@ -88,7 +97,12 @@ class Renewal:
             )
 
     async def run(self) -> None:
-        """Renew the certificate whenever that is due, until cancelled."""
+        """Renew the certificate whenever that is due, and follow CA rotations, until cancelled."""
+        async with TaskGroup() as group:
+            group.create_task(self._follow_ca_updates(), name="ca updates")
+            await self._keep_valid()
+
+    async def _keep_valid(self) -> None:
         renew_at_s, recover_at_s, retry_s = 0.0, 0.0, CHECK_S
         while True:
             now_s = self._clock.monotonic()
@@ -110,23 +124,54 @@ class Renewal:
         Raises:
             SwarmPyError: the error of the last manager that was asked.
         """
-        key_pem, csr_pem = new_key_and_csr()
-        request = RenewCertificateRequest(csr_pem=csr_pem)
+        async with self._changing:
+            key_pem, csr_pem = new_key_and_csr()
+            request = RenewCertificateRequest(csr_pem=csr_pem)
+            answer = await self._call_leader(lambda stub: stub.RenewCertificate, request)
+            pems = answer.certificate_pem, key_pem, answer.ca_certificate_pem
+            self._save(NodeIdentity.read(*pems), "leader")
+
+    def on_ca_update(self, update: CaUpdate) -> None:
+        """Take the leader's instruction for a phase of a CA rotation; `run` carries it out."""
+        self._ca_update = update
+        self._has_ca_update.set()
+
+    async def _follow_ca_updates(self) -> None:
+        while True:
+            await self._has_ca_update.wait()
+            self._has_ca_update.clear()
+            try:
+                await self._apply(self._ca_update)
+            except SwarmPyError as error:
+                log.warning("ca_update_not_applied", error=str(error))
+                self._has_ca_update.set()
+                await self._clock.sleep(CHECK_S)
+
+    async def _apply(self, update: CaUpdate) -> None:
+        """Store the certificate and roots that the phase requires, and only then report them."""
+        if issuer_of(self.identity.certificate_pem) != update.issuer:
+            await self.renew()  # its answer has the current roots
+        else:
+            async with self._changing:
+                own = self.identity
+                wanted = NodeIdentity.read(own.certificate_pem, own.key_pem, update.trusted_pem)
+                if wanted != own:
+                    self._save(wanted, "CA rotation")
+        request = ReportCaRequest(trusted=root_names(self.identity.ca_certificate_pem))
+        await self._call_leader(lambda stub: stub.ReportCa, request)
+
+    async def _call_leader(self, method: Callable[[Any], Any], request: Any) -> Any:
+        """Try each manager with the current identity. Raises the error of the last one."""
         failure: SwarmPyError = Unavailable("no manager is known", remedy="swarmpy rejoin ADDRESS")
         for address in self._api_addresses():
             channel: grpc.aio.Channel = channel_to(address, self.identity)
             try:
                 with errors_from_the_wire():
-                    stub = DispatcherStub(channel)
-                    answer = await stub.RenewCertificate(request, timeout=CALL_TIMEOUT_S)
+                    return await method(DispatcherStub(channel))(request, timeout=CALL_TIMEOUT_S)
             except SwarmPyError as error:
                 failure = error
-                continue
             finally:
                 await channel.close(None)
-            pems = answer.certificate_pem, key_pem, answer.ca_certificate_pem
-            self._save(NodeIdentity.read(*pems), "leader")
-            return
         raise failure
 
     async def renew_locally(self) -> None:

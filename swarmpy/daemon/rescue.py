@@ -11,7 +11,9 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Iterable
+from dataclasses import replace
 
+from swarmpy.core.ca_rotation import trusted_roots
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.at_rest import ManagerAtRest, new_store
 from swarmpy.daemon.bootstrap import Prepared
@@ -88,6 +90,7 @@ def prepare_restored(
     cluster = store.view.cluster
     authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
     identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
+    identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
     source = chosen(wish, identity.node_id, settings.state_dir)
     snapshot = _begun_by(settings, identity.node_id, store, content)
     with all_or_nothing(settings, disk) as undo:

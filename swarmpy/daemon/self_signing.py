@@ -16,6 +16,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.offline import Offline
 from swarmpy.security.certificates import Authority, new_key_and_csr, read_certificate
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.trust import issuer_of, root_names
 from swarmpy.store.view import View
 
 
@@ -40,7 +41,7 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
     """Return a new key and manager certificate for the same node.
 
     Raises:
-        WrongState: the state holds no CA key, the node is no manager in it, or the clock is
+        WrongState: the state holds no current CA key, the node is no manager in it, or the clock is
             outside the validity of the CA.
         PermissionDenied: the node was removed.
     """
@@ -49,6 +50,13 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
     if role_due(require_member(view, identity.node_id)) != NODE_ROLE_MANAGER:
         raise WrongState("this node was demoted to a worker")
     cluster = view.cluster
+    # The stored state may lag behind what the agent was told during a CA rotation.
+    ca_name = issuer_of(cluster.ca_certificate_pem)
+    is_successor = ca_name == cluster.ca_rotation.new_name and ca_name in root_names(
+        identity.ca_certificate_pem
+    )
+    if ca_name != issuer_of(identity.certificate_pem) and not is_successor:
+        raise WrongState("the stored CA key is older than this node's certificate")
     ca = read_certificate(cluster.ca_certificate_pem)
     if not ca.not_valid_before_utc.timestamp() <= now_s <= ca.not_valid_after_utc.timestamp():
         raise WrongState("this host's clock is outside the validity of the swarm's CA")
@@ -61,4 +69,4 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
         ttl_s=cluster.spec.node_certificate_ttl_s or CERTIFICATE_TTL_S,
         now_s=now_s,
     )
-    return NodeIdentity.read(certificate_pem, key_pem, cluster.ca_certificate_pem)
+    return NodeIdentity.read(certificate_pem, key_pem, identity.ca_certificate_pem)

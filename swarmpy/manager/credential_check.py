@@ -1,4 +1,4 @@
-"""Refuses calls made with a revoked credential, and ends its open streams.
+"""Refuses revoked credentials and certificates of a retired CA, also on open connections.
 
 The leader decides. A manager that forwards a call, and the Kubernetes API port, name the
 caller's certificate in the metadata `FOR_CREDENTIAL`.
@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from swarmpy.core.ca_rotation import trusted_roots
 from swarmpy.core.credentials import is_revoked
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.leash import until_first_ends
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Method
 from swarmpy.rpc.peer import Peer, PeerCertificate
+from swarmpy.security.trust import root_names
 from swarmpy.store.view import View
 
 FOR_CREDENTIAL: Final = "swarmpy-for-credential"
@@ -29,8 +31,18 @@ def certificate_of(peer: Peer, metadata: Mapping[str, Any], account_id: str) -> 
     return peer.certificate
 
 
+def is_trusted(view: View, issuer: str) -> bool:
+    """Return whether the CA of this name is trusted now. An unknown issuer is left to TLS."""
+    return not issuer or issuer in root_names(trusted_roots(view.cluster))
+
+
 def require_valid(view: View, certificate: PeerCertificate) -> None:
-    """Raise PermissionDenied if the certificate is revoked, or might be."""
+    """Raise PermissionDenied if the certificate is from a retired CA, or may be revoked."""
+    if not is_trusted(view, certificate.issuer):
+        raise PermissionDenied(
+            "this certificate is from a CA that the swarm has replaced",
+            remedy="connect again with a new credential: swarmpy kubectl create token NAME",
+        )
     account = view.accounts.find(certificate.account_id)
     if account is None:
         return
@@ -55,6 +67,12 @@ async def while_valid(
 ) -> bytes | None:
     """Answer a call; a streaming one only for as long as the certificate stays valid."""
     require_valid(seat.store.view, certificate)
+    # A connection can outlive its certificate, and with it the record of its revocation.
+    if 0 < certificate.expires_at_s < seat.clock.now():
+        raise PermissionDenied(
+            f"credential {certificate.serial} has expired",
+            remedy="ask an administrator for another: swarmpy kubectl create token NAME",
+        )
     if not method.streams_answer or certificate == PeerCertificate():
         return await answer()
 
@@ -62,7 +80,7 @@ async def while_valid(
         await answer()
 
     async def until_invalid() -> None:
-        with seat.store.watching(("accounts",)) as watch:
+        with seat.store.watching(("accounts", "clusters")) as watch:
             async for _ in watch:
                 require_valid(seat.store.view, certificate)
 

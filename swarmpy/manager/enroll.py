@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.ca_rotation import trusted_roots
 from swarmpy.core.cluster_settings import DAY_S, certificate_grace_s
 from swarmpy.errors import PermissionDenied, TokenRefused, WrongState
 from swarmpy.manager.dispatcher.session import role_due
@@ -46,6 +47,12 @@ class Enrollment:
             NotLeader, OutcomeUnknown: as every write.
         """
         self._check_clock(request)
+        is_rotating = self._seat.store.view.cluster.HasField("ca_rotation")
+        if is_rotating and not request.supports_ca_rotation:
+            raise WrongState(
+                "the swarm is rotating its CA, which this node's version cannot take part in",
+                remedy="upgrade this node, or join when the rotation has finished",
+            )
         if request.expired_certificate_pem:
             return await self._renew(request)
         return await self._add(request)
@@ -54,23 +61,23 @@ class Enrollment:
         seat = self._seat
         node_id = seat.ids.new_id()
         role = usable_token(seat.store.view, request, seat.now_ms).role
-        certificate_pem = sign(seat, request.csr_pem, node_id, role)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Editor) -> JoinResponse:
             token = usable_token(tx.view, request, seat.now_ms)
+            certificate_pem = sign(seat, request.csr_pem, node_id, role)
             with tx.join_tokens.edit(token.id) as used:
                 used.uses_left -= 1
             node = tx.nodes.create(_new_node(node_id, role, seat.now_ms))
             tell_of_node(seat, tx, node, "NodeJoined", f"with token {token.id}")
+            return self._response(node_id, role, certificate_pem)
 
-        await seat.write(decide)
-        return self._response(node_id, role, certificate_pem)
+        return await seat.write(decide)
 
     async def _renew(self, request: JoinRequest) -> JoinResponse:
         seat = self._seat
         view = await seat.read()
         proven = verify_possession(
-            view.cluster.ca_certificate_pem,
+            trusted_roots(view.cluster),
             request.expired_certificate_pem,
             request.csr_pem,
             request.csr_signature,
@@ -102,6 +109,7 @@ class Enrollment:
             cluster_id=seat.store.view.cluster.id,
             role=role,
             certificate_pem=certificate_pem,
+            trusted_pem=trusted_roots(seat.store.view.cluster),
             api_addresses=seat.api_addresses(),
             members=self._members() if role == NODE_ROLE_MANAGER else (),
         )

@@ -14,6 +14,7 @@ from swarmpy.core.http.host_certificates import hosts_to_certify, renewal_ms
 from swarmpy.manager.duty import repeat
 from swarmpy.manager.seat import Seat
 from swarmpy.pb.objects_pb2 import Certificate
+from swarmpy.security.trust import issuer_of
 from swarmpy.store.editor import Editor
 from swarmpy.store.view import View
 
@@ -55,8 +56,14 @@ class HostCertificates:
         """Yield the hosts whose certificate is to be signed now."""
         for host, is_acme in hosts_to_certify(view.routes).items():
             rows = view.certificates.by("host", host)
-            if not is_acme and not (rows and self._seat.now_ms < rows[0].renew_at_ms):
+            if not is_acme and not (rows and self._is_current(view, rows[0])):
                 yield host
+
+    def _is_current(self, view: View, row: Certificate) -> bool:
+        """Return whether a certificate is from the current CA and not yet due for renewal."""
+        if not row.chain_pem or self._seat.now_ms >= row.renew_at_ms:
+            return False
+        return issuer_of(row.chain_pem) == issuer_of(view.cluster.ca_certificate_pem)
 
     def _signed(self, host: str) -> Certificate:
         seat = self._seat

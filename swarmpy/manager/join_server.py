@@ -19,6 +19,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import structlog
 
+from swarmpy.core.ca_rotation import other_root
 from swarmpy.errors import NoLeader, PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.manager.enroll import Enrollment
 from swarmpy.manager.seat import Seat
@@ -105,7 +106,11 @@ class JoinServer:
             raise Unavailable(f"a join from {host} took too long") from error
 
     async def _offer(self) -> JoinOffer:
-        return JoinOffer(ca_certificate_pem=self._seat.store.view.cluster.ca_certificate_pem)
+        cluster = self._seat.store.view.cluster
+        return JoinOffer(
+            ca_certificate_pem=cluster.ca_certificate_pem,
+            other_ca_certificate_pem=other_root(cluster),
+        )
 
     async def _answer(self, host: str, request: JoinRequest) -> JoinResponse:
         # Renewals guess no secret, and daemons repeat them: they must not lock out `rejoin`.

@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager
 
 from swarmpy.manager.acme_certificates import AcmeCertificates
 from swarmpy.manager.autoscaler import Autoscaler
+from swarmpy.manager.ca_rotation import CaRotationDuty
 from swarmpy.manager.dispatcher.liveness import Liveness
 from swarmpy.manager.dispatcher.roster import Roster
 from swarmpy.manager.dispatcher.statuses import Statuses
@@ -65,6 +66,7 @@ class Lead:
             duties.create_task(self.liveness.run(), name="liveness")
             duties.create_task(QuorumDuty(seat).run(), name="quorum")
             duties.create_task(GossipKeyDuty(seat).run(), name="gossip keys")
+            duties.create_task(CaRotationDuty(seat).run(), name="ca rotation")
             duties.create_task(self.autoscaler.run(), name="autoscaler")
             duties.create_task(OutdatedFiles(seat).run(), name="outdated files")
             duties.create_task(HostCertificates(seat).run(), name="host certificates")

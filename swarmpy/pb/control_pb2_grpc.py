@@ -396,6 +396,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.AccountCredential.FromString,
                 _registered_method=True)
+        self.RotateCa = channel.unary_unary(
+                '/swarmpy.v1.Control/RotateCa',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.RotateCaRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Cluster.FromString,
+                _registered_method=True)
         self.ListRoutes = channel.unary_unary(
                 '/swarmpy.v1.Control/ListRoutes',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ListRoutesRequest.SerializeToString,
@@ -890,6 +895,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RotateCa(self, request, context):
+        """Starts to replace the swarm's CA, or resumes a paused rotation. GetCluster shows the progress.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListRoutes(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1319,6 +1331,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RevokeCredential,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.AccountCredential.SerializeToString,
+            ),
+            'RotateCa': grpc.unary_unary_rpc_method_handler(
+                    servicer.RotateCa,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.RotateCaRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_objects__pb2.Cluster.SerializeToString,
             ),
             'ListRoutes': grpc.unary_unary_rpc_method_handler(
                     servicer.ListRoutes,
@@ -3315,6 +3332,33 @@ class Control:
             '/swarmpy.v1.Control/RevokeCredential',
             swarmpy_dot_pb_dot_control__pb2.RevokeCredentialRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.AccountCredential.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RotateCa(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RotateCa',
+            swarmpy_dot_pb_dot_control__pb2.RotateCaRequest.SerializeToString,
+            swarmpy_dot_pb_dot_objects__pb2.Cluster.FromString,
             options,
             channel_credentials,
             insecure,

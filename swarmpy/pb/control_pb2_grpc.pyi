@@ -114,6 +114,8 @@ class ControlStub:
     ListCredentials: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]
     RevokeCredential: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]
     """Refuses one certificate of an account from now on, and ends its open streams."""
+    RotateCa: _grpc.UnaryUnaryMultiCallable[_control_pb2.RotateCaRequest, _objects_pb2.Cluster]
+    """Starts to replace the swarm's CA, or resumes a paused rotation. GetCluster shows the progress."""
     ListRoutes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRoutesRequest, _control_pb2.ListRoutesResponse]
     GetRoute: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]
     GetIngress: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]
@@ -215,6 +217,8 @@ class ControlAsyncStub(ControlStub):
     ListCredentials: _aio.UnaryUnaryMultiCallable[_control_pb2.ListCredentialsRequest, _control_pb2.ListCredentialsResponse]  # type: ignore[assignment]
     RevokeCredential: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeCredentialRequest, _control_pb2.AccountCredential]  # type: ignore[assignment]
     """Refuses one certificate of an account from now on, and ends its open streams."""
+    RotateCa: _aio.UnaryUnaryMultiCallable[_control_pb2.RotateCaRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
+    """Starts to replace the swarm's CA, or resumes a paused rotation. GetCluster shows the progress."""
     ListRoutes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRoutesRequest, _control_pb2.ListRoutesResponse]  # type: ignore[assignment]
     GetRoute: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]  # type: ignore[assignment]
     GetIngress: _aio.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]  # type: ignore[assignment]
@@ -745,6 +749,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.AccountCredential, _abc.Awaitable[_control_pb2.AccountCredential]]:
         """Refuses one certificate of an account from now on, and ends its open streams."""
+
+    @_abc_1.abstractmethod
+    def RotateCa(
+        self,
+        request: _control_pb2.RotateCaRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_objects_pb2.Cluster, _abc.Awaitable[_objects_pb2.Cluster]]:
+        """Starts to replace the swarm's CA, or resumes a paused rotation. GetCluster shows the progress."""
 
     @_abc_1.abstractmethod
     def ListRoutes(

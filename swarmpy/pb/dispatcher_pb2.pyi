@@ -303,6 +303,7 @@ class ManagerMessage(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
+    CA_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     """the role this node shall have"""
     @_builtins.property
@@ -335,6 +336,10 @@ class ManagerMessage(_message.Message):
     def ingress(self) -> Global___IngressQuestion: ...
     @_builtins.property
     def left(self) -> Global___LeftTasks: ...
+    @_builtins.property
+    def ca(self) -> Global___CaUpdate:
+        """during a CA rotation: in each session, and for each phase"""
+
     def __init__(
         self,
         *,
@@ -351,16 +356,43 @@ class ManagerMessage(_message.Message):
         usage: Global___UsageRequest | None = ...,
         ingress: Global___IngressQuestion | None = ...,
         left: Global___LeftTasks | None = ...,
+        ca: Global___CaUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "ca"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
 Global___ManagerMessage: _TypeAlias = ManagerMessage  # noqa: Y015
+
+@_typing.final
+class CaUpdate(_message.Message):
+    """The CAs that a node must use now."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ISSUER_FIELD_NUMBER: _builtins.int
+    TRUSTED_PEM_FIELD_NUMBER: _builtins.int
+    issuer: _builtins.str
+    """name of the CA that its certificate must come from"""
+    trusted_pem: _builtins.bytes
+    """the roots"""
+    def __init__(
+        self,
+        *,
+        issuer: _builtins.str = ...,
+        trusted_pem: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["issuer", b"issuer", "trusted_pem", b"trusted_pem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CaUpdate: _TypeAlias = CaUpdate  # noqa: Y015
 
 @_typing.final
 class LeftTasks(_message.Message):
@@ -1516,6 +1548,43 @@ class RenewCertificateResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RenewCertificateResponse: _TypeAlias = RenewCertificateResponse  # noqa: Y015
+
+@_typing.final
+class ReportCaRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TRUSTED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def trusted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names; the issuer is taken from the caller's certificate"""
+
+    def __init__(
+        self,
+        *,
+        trusted: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["trusted", b"trusted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportCaRequest: _TypeAlias = ReportCaRequest  # noqa: Y015
+
+@_typing.final
+class ReportCaResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportCaResponse: _TypeAlias = ReportCaResponse  # noqa: Y015
 
 @_typing.final
 class JoinQuorumRequest(_message.Message):

@@ -55,6 +55,11 @@ class DispatcherStub:
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateResponse.FromString,
                 _registered_method=True)
+        self.ReportCa = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/ReportCa',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.FromString,
+                _registered_method=True)
         self.JoinQuorum = channel.unary_unary(
                 '/swarmpy.v1.Dispatcher/JoinQuorum',
                 request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.JoinQuorumRequest.SerializeToString,
@@ -99,6 +104,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportCa(self, request, context):
+        """The node that calls has stored what a CaUpdate asked for.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def JoinQuorum(self, request, context):
         """A new manager, whose Raft listens already, asks to become a member.
         """
@@ -136,6 +148,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.RenewCertificate,
                     request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateResponse.SerializeToString,
+            ),
+            'ReportCa': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportCa,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.SerializeToString,
             ),
             'JoinQuorum': grpc.unary_unary_rpc_method_handler(
                     servicer.JoinQuorum,
@@ -256,6 +273,33 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/RenewCertificate',
             swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateRequest.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.RenewCertificateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportCa(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/ReportCa',
+            swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.ReportCaResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -42,6 +42,8 @@ class DispatcherStub:
     """The agent's end of one ExecRequest: its first frame names the request."""
     RenewCertificate: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.RenewCertificateRequest, _dispatcher_pb2.RenewCertificateResponse]
     """A new certificate for the node that calls, with the role its spec asks for."""
+    ReportCa: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]
+    """The node that calls has stored what a CaUpdate asked for."""
     JoinQuorum: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.JoinQuorumRequest, _dispatcher_pb2.JoinQuorumResponse]
     """A new manager, whose Raft listens already, asks to become a member."""
     Join: _grpc.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]
@@ -62,6 +64,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """The agent's end of one ExecRequest: its first frame names the request."""
     RenewCertificate: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.RenewCertificateRequest, _dispatcher_pb2.RenewCertificateResponse]  # type: ignore[assignment]
     """A new certificate for the node that calls, with the role its spec asks for."""
+    ReportCa: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ReportCaRequest, _dispatcher_pb2.ReportCaResponse]  # type: ignore[assignment]
+    """The node that calls has stored what a CaUpdate asked for."""
     JoinQuorum: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.JoinQuorumRequest, _dispatcher_pb2.JoinQuorumResponse]  # type: ignore[assignment]
     """A new manager, whose Raft listens already, asks to become a member."""
     Join: _aio.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]  # type: ignore[assignment]
@@ -103,6 +107,14 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.RenewCertificateResponse, _abc.Awaitable[_dispatcher_pb2.RenewCertificateResponse]]:
         """A new certificate for the node that calls, with the role its spec asks for."""
+
+    @_abc_1.abstractmethod
+    def ReportCa(
+        self,
+        request: _dispatcher_pb2.ReportCaRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.ReportCaResponse, _abc.Awaitable[_dispatcher_pb2.ReportCaResponse]]:
+        """The node that calls has stored what a CaUpdate asked for."""
 
     @_abc_1.abstractmethod
     def JoinQuorum(

@@ -27,15 +27,19 @@ class JoinOffer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    OTHER_CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     ca_certificate_pem: _builtins.bytes
+    other_ca_certificate_pem: _builtins.bytes
+    """the second trusted root during a CA rotation"""
     def __init__(
         self,
         *,
         ca_certificate_pem: _builtins.bytes = ...,
+        other_ca_certificate_pem: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate_pem", b"ca_certificate_pem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate_pem", b"ca_certificate_pem", "other_ca_certificate_pem", b"other_ca_certificate_pem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -51,6 +55,7 @@ class JoinRequest(_message.Message):
     NOW_MS_FIELD_NUMBER: _builtins.int
     EXPIRED_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     CSR_SIGNATURE_FIELD_NUMBER: _builtins.int
+    SUPPORTS_CA_ROTATION_FIELD_NUMBER: _builtins.int
     token_id: _builtins.str
     secret: _builtins.bytes
     csr_pem: _builtins.bytes
@@ -60,6 +65,7 @@ class JoinRequest(_message.Message):
     """Instead of a token: an existing node renews its expired certificate."""
     csr_signature: _builtins.bytes
     """of csr_pem, made with the key of the expired certificate"""
+    supports_ca_rotation: _builtins.bool
     def __init__(
         self,
         *,
@@ -69,10 +75,11 @@ class JoinRequest(_message.Message):
         now_ms: _builtins.int = ...,
         expired_certificate_pem: _builtins.bytes = ...,
         csr_signature: _builtins.bytes = ...,
+        supports_ca_rotation: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "secret", b"secret", "supports_ca_rotation", b"supports_ca_rotation", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -114,6 +121,7 @@ class JoinResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     ERROR_CLASS_FIELD_NUMBER: _builtins.int
+    TRUSTED_PEM_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """empty when it worked"""
     remedy: _builtins.str
@@ -125,6 +133,8 @@ class JoinResponse(_message.Message):
     """set by the joining node, from the offer that it has checked"""
     error_class: _builtins.str
     """in swarmpy/errors.py; empty means TokenRefused"""
+    trusted_pem: _builtins.bytes
+    """all roots that the node must trust; empty from an older leader"""
     @_builtins.property
     def api_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the managers, the leader's first"""
@@ -146,10 +156,11 @@ class JoinResponse(_message.Message):
         members: _abc.Iterable[Global___QuorumMember] | None = ...,
         ca_certificate_pem: _builtins.bytes = ...,
         error_class: _builtins.str = ...,
+        trusted_pem: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role", "trusted_pem", b"trusted_pem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

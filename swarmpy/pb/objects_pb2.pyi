@@ -25,6 +25,31 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _CaRotationPhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _CaRotationPhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_CaRotationPhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CA_ROTATION_PHASE_UNSPECIFIED: _CaRotationPhase.ValueType  # 0
+    CA_ROTATION_PHASE_TRUST: _CaRotationPhase.ValueType  # 1
+    """nodes add the new root; the old CA still signs their certificates"""
+    CA_ROTATION_PHASE_ISSUE: _CaRotationPhase.ValueType  # 2
+    """the new CA is the cluster's; nodes get certificates from it"""
+    CA_ROTATION_PHASE_RETIRE: _CaRotationPhase.ValueType  # 3
+    """nodes drop the old root"""
+
+class CaRotationPhase(_CaRotationPhase, metaclass=_CaRotationPhaseEnumTypeWrapper): ...
+
+CA_ROTATION_PHASE_UNSPECIFIED: CaRotationPhase.ValueType  # 0
+CA_ROTATION_PHASE_TRUST: CaRotationPhase.ValueType  # 1
+"""nodes add the new root; the old CA still signs their certificates"""
+CA_ROTATION_PHASE_ISSUE: CaRotationPhase.ValueType  # 2
+"""the new CA is the cluster's; nodes get certificates from it"""
+CA_ROTATION_PHASE_RETIRE: CaRotationPhase.ValueType  # 3
+"""nodes drop the old root"""
+Global___CaRotationPhase: _TypeAlias = CaRotationPhase  # noqa: Y015
+
 class _RolloutState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -129,6 +154,7 @@ class Cluster(_message.Message):
     REMOVED_NODE_IDS_FIELD_NUMBER: _builtins.int
     GOSSIP_KEYS_FIELD_NUMBER: _builtins.int
     ACME_KEY_PEM_FIELD_NUMBER: _builtins.int
+    CA_ROTATION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -150,6 +176,10 @@ class Cluster(_message.Message):
     def gossip_keys(self) -> _types_pb2.GossipKeyRing:
         """never returned by the control API"""
 
+    @_builtins.property
+    def ca_rotation(self) -> Global___CaRotation:
+        """set while the CA is being rotated"""
+
     def __init__(
         self,
         *,
@@ -164,14 +194,87 @@ class Cluster(_message.Message):
         removed_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         gossip_keys: _types_pb2.GossipKeyRing | None = ...,
         acme_key_pem: _builtins.bytes = ...,
+        ca_rotation: Global___CaRotation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ca_rotation", b"ca_rotation", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "gossip_keys", b"gossip_keys", "id", b"id", "removed_node_ids", b"removed_node_ids", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class CaRotation(_message.Message):
+    """A CA's name is the common name of its certificate."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PHASE_FIELD_NUMBER: _builtins.int
+    OLD_NAME_FIELD_NUMBER: _builtins.int
+    NEW_NAME_FIELD_NUMBER: _builtins.int
+    OLD_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    NEW_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    NEW_KEY_PEM_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    phase: Global___CaRotationPhase.ValueType
+    old_name: _builtins.str
+    new_name: _builtins.str
+    old_certificate_pem: _builtins.bytes
+    new_certificate_pem: _builtins.bytes
+    new_key_pem: _builtins.bytes
+    """in the first phase only; never returned by the control API"""
+    paused: _builtins.bool
+    """stay in the first phase"""
+    started_at_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        phase: Global___CaRotationPhase.ValueType = ...,
+        old_name: _builtins.str = ...,
+        new_name: _builtins.str = ...,
+        old_certificate_pem: _builtins.bytes = ...,
+        new_certificate_pem: _builtins.bytes = ...,
+        new_key_pem: _builtins.bytes = ...,
+        paused: _builtins.bool = ...,
+        started_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["new_certificate_pem", b"new_certificate_pem", "new_key_pem", b"new_key_pem", "new_name", b"new_name", "old_certificate_pem", b"old_certificate_pem", "old_name", b"old_name", "paused", b"paused", "phase", b"phase", "started_at_ms", b"started_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CaRotation: _TypeAlias = CaRotation  # noqa: Y015
+
+@_typing.final
+class NodeCa(_message.Message):
+    """The CAs of a node, by name."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ISSUER_FIELD_NUMBER: _builtins.int
+    TRUSTED_FIELD_NUMBER: _builtins.int
+    issuer: _builtins.str
+    """of its certificate"""
+    @_builtins.property
+    def trusted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sorted"""
+
+    def __init__(
+        self,
+        *,
+        issuer: _builtins.str = ...,
+        trusted: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["issuer", b"issuer", "trusted", b"trusted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeCa: _TypeAlias = NodeCa  # noqa: Y015
 
 @_typing.final
 class NodeSubnet(_message.Message):
@@ -337,6 +440,7 @@ class NodeStatus(_message.Message):
     ENGINE_SILENCE_FIELD_NUMBER: _builtins.int
     ENGINE_SILENT_SINCE_MS_FIELD_NUMBER: _builtins.int
     INCOMPATIBILITY_FIELD_NUMBER: _builtins.int
+    CA_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -353,6 +457,10 @@ class NodeStatus(_message.Message):
     """why its protocol versions were refused; empty: they were accepted"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
+    @_builtins.property
+    def ca(self) -> Global___NodeCa:
+        """as last reported during a CA rotation"""
+
     def __init__(
         self,
         *,
@@ -366,10 +474,11 @@ class NodeStatus(_message.Message):
         engine_silence: _builtins.str = ...,
         engine_silent_since_ms: _builtins.int = ...,
         incompatibility: _builtins.str = ...,
+        ca: Global___NodeCa | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1881,6 +1990,7 @@ class Credential(_message.Message):
     ISSUED_AT_MS_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     REVOKED_AT_MS_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the serial number, as 40 lowercase hex digits"""
     issued_at_ms: _builtins.int
@@ -1889,6 +1999,8 @@ class Credential(_message.Message):
     """if unknown, the latest possible time"""
     revoked_at_ms: _builtins.int
     """0: not revoked"""
+    issuer: _builtins.str
+    """name of the CA; empty: unknown"""
     def __init__(
         self,
         *,
@@ -1896,10 +2008,11 @@ class Credential(_message.Message):
         issued_at_ms: _builtins.int = ...,
         expires_at_ms: _builtins.int = ...,
         revoked_at_ms: _builtins.int = ...,
+        issuer: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "id", b"id", "issued_at_ms", b"issued_at_ms", "revoked_at_ms", b"revoked_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "id", b"id", "issued_at_ms", b"issued_at_ms", "issuer", b"issuer", "revoked_at_ms", b"revoked_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

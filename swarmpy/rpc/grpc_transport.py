@@ -72,6 +72,10 @@ class GrpcTransport:
     def __init__(self, identity: Callable[[], NodeIdentity]) -> None:
         self._identity = identity
 
+    @property
+    def identity_version(self) -> int:
+        return hash(self._identity())
+
     def channel(self, address: str) -> grpc.aio.Channel:
         """Return a channel that keeps the certificate of now: make a new one for each session."""
         return channel_to(address, self._identity())

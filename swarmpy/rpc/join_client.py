@@ -16,7 +16,6 @@ import ssl
 from typing import Final
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 
 from swarmpy.errors import (
     InvalidInput,
@@ -37,6 +36,7 @@ from swarmpy.security.possession import sign_request
 from swarmpy.security.tls import verify_offer
 from swarmpy.security.tls_context import join_context
 from swarmpy.security.tokens import parse
+from swarmpy.security.trust import is_issued_by, split_roots
 
 JOIN_TIMEOUT_S: Final = 30.0
 """A manager that has to reach the leader, and commit, takes a second or two."""
@@ -59,7 +59,7 @@ async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> Jo
     request = JoinRequest(
         token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
     )
-    return await _exchange(address, token.ca_digest, request)
+    return await _exchange(address, [token.ca_digest], request)
 
 
 async def rejoin(
@@ -76,7 +76,7 @@ async def rejoin(
         TokenRefused, InvalidInput, Unavailable: as `join`.
     """
     key_pem, csr_pem = new_key_and_csr()
-    ca_digest = digest_of(identity.ca_certificate_pem)
+    ca_digests = [digest_of(root) for root in split_roots(identity.ca_certificate_pem)]
     request = JoinRequest(
         csr_pem=csr_pem,
         now_ms=now_ms,
@@ -85,13 +85,13 @@ async def rejoin(
     )
     if token_text:
         token = parse(token_text)
-        if token.ca_digest != ca_digest:
+        if token.ca_digest not in ca_digests:
             raise TokenRefused(
                 "this token is for another swarm than this node's",
                 remedy=f"on a manager of its swarm: swarmpy token create --node {identity.node_id}",
             )
         request.token_id, request.secret = token.token_id, token.secret
-    response = await _exchange(address, ca_digest, request)
+    response = await _exchange(address, ca_digests, request)
     if response.node_id != identity.node_id:  # an older leader took the request for a join
         raise WrongState(
             f"the leader runs an older version and registered a new node, {response.node_id}, "
@@ -103,12 +103,12 @@ async def rejoin(
     return renewed, response
 
 
-async def _exchange(address: str, ca_digest: str, request: JoinRequest) -> JoinResponse:
+async def _exchange(address: str, ca_digests: list[str], request: JoinRequest) -> JoinResponse:
     try:
         async with asyncio.timeout(JOIN_TIMEOUT_S):
             reader, writer, leaf_der = await dial_join(address)
             try:
-                return await _converse(reader, writer, leaf_der, ca_digest, request)
+                return await _converse(reader, writer, leaf_der, ca_digests, request)
             finally:
                 await hang_up(writer)
     except TimeoutError as error:
@@ -134,15 +134,24 @@ async def _converse(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     leaf_der: bytes,
-    ca_digest: str,
+    ca_digests: list[str],
     request: JoinRequest,
 ) -> JoinResponse:
     offer = await read_frame(reader, JoinOffer)
-    if not request.token_id and digest_of(offer.ca_certificate_pem) != ca_digest:
+    root = _pinned_root(offer, ca_digests, leaf_der)
+    if root is None and not request.token_id:
         raise Unavailable(
-            "a manager of another swarm answers at this address", remedy="check the address"
+            "a manager of another swarm answers at this address",
+            remedy="check the address; if this node was removed and the CA was rotated since: "
+            "swarmpy leave --force, then join again",
         )
-    verify_offer(offer.ca_certificate_pem, ca_digest, leaf_der, request.now_ms / 1000)
+    verify_offer(
+        root or offer.ca_certificate_pem,
+        digest_of(root) if root else ca_digests[0],
+        leaf_der,
+        request.now_ms / 1000,
+    )
+    request.supports_ca_rotation = True
     await write_frame(writer, request)
     response = await read_frame(reader, JoinResponse)
     if response.error:
@@ -153,17 +162,36 @@ async def _converse(
                 remedy="upgrade and restart the managers; this node then recovers by itself",
             )
         raise raised(response.error, remedy=response.remedy)
-    _check_issued(response.certificate_pem, request.csr_pem, offer.ca_certificate_pem)
-    response.ca_certificate_pem = offer.ca_certificate_pem
+    response.ca_certificate_pem = response.trusted_pem or offer.ca_certificate_pem
+    _check_issued(response.certificate_pem, request.csr_pem, response.ca_certificate_pem)
     return response
+
+
+def _pinned_root(offer: JoinOffer, ca_digests: list[str], leaf_der: bytes) -> bytes | None:
+    """Return the offered root to verify the manager with, or None if this node pins none of them.
+
+    Raises:
+        Unavailable: during a CA rotation, the manager's certificate is not from a pinned root.
+    """
+    offered = filter(None, (offer.ca_certificate_pem, offer.other_ca_certificate_pem))
+    pinned = [root for root in offered if digest_of(root) in ca_digests]
+    if not pinned or not offer.other_ca_certificate_pem:
+        return next(iter(pinned), None)
+    leaf = x509.load_der_x509_certificate(leaf_der)
+    for root in pinned:
+        if is_issued_by(leaf, root):
+            return root
+    raise Unavailable(
+        "the swarm is rotating its CA, and this manager's certificate is not from the CA that "
+        "the token or this node trusts",
+        remedy="try again in a few seconds; if that fails, make a new token: swarmpy token create",
+    )
 
 
 def _check_issued(certificate_pem: bytes, csr_pem: bytes, ca_pem: bytes) -> None:
     certificate = read_certificate(certificate_pem)
-    try:
-        certificate.verify_directly_issued_by(read_certificate(ca_pem))
-    except (InvalidSignature, ValueError, TypeError) as error:
-        raise PermissionDenied("the manager gave a certificate of another authority") from error
+    if not is_issued_by(certificate, ca_pem):
+        raise PermissionDenied("the manager gave a certificate of another authority")
     if certificate.public_key() != x509.load_pem_x509_csr(csr_pem).public_key():
         raise InvalidInput("the manager gave a certificate for another key than this node's")
 

@@ -19,6 +19,7 @@ from swarmpy.pb.types_pb2 import (
     NodeRole,
 )
 from swarmpy.security.certificates import read_certificate, subject_of
+from swarmpy.security.trust import issuer_name
 
 
 class PeerCertificate(NamedTuple):
@@ -26,14 +27,19 @@ class PeerCertificate(NamedTuple):
 
     account_id: str = ""
     serial: str = ""
+    issuer: str = ""
+    """The name of the CA."""
+    expires_at_s: int = 0
+    """Set for accounts only."""
 
     def encode(self) -> str:
         """Return the form that is passed in call metadata."""
-        return "/".join(self)
+        return "/".join(map(str, self))
 
     @classmethod
     def decode(cls, text: str) -> PeerCertificate:
-        return cls(*text.split("/")[: len(cls._fields)])
+        account_id, serial, issuer, expiry, *_ = *text.split("/"), "", "", ""
+        return cls(account_id, serial, issuer, int(expiry) if expiry.isdecimal() else 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +89,17 @@ def peer_of(context: grpc.aio.ServicerContext[Any, Any]) -> Peer:
 
 def peer_of_certificate(certificate: x509.Certificate) -> Peer:
     """Return the node, or the account, of a certificate whose signature TLS has checked."""
-    subject = subject_of(certificate)
+    subject, issuer = subject_of(certificate), issuer_name(certificate)
     if subject.role == NODE_ROLE_UNSPECIFIED:
-        shown = PeerCertificate(subject.node_id, credential_id(certificate.serial_number))
+        serial, expiry = credential_id(certificate.serial_number), certificate.not_valid_after_utc
+        shown = PeerCertificate(subject.node_id, serial, issuer, int(expiry.timestamp()))
         return replace(account_peer(subject.node_id, subject.cluster_id), certificate=shown)
-    return Peer(subject.node_id, subject.role, subject.cluster_id)
+    return Peer(
+        subject.node_id,
+        subject.role,
+        subject.cluster_id,
+        certificate=PeerCertificate(issuer=issuer),
+    )
 
 
 def account_peer(account_id: str, cluster_id: str) -> Peer:

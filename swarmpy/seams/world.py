@@ -143,6 +143,10 @@ class RpcServer(Protocol):
 class Transport(Protocol):
     """gRPC between nodes; both ends hold certificates of the swarm's authority."""
 
+    @property
+    def identity_version(self) -> int:
+        """Changes whenever the node's certificate or its trusted roots do."""
+
     def channel(self, address: str) -> grpc.aio.Channel:
         """Return a channel to a manager's API port; the caller closes it."""
 

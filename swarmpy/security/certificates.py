@@ -107,10 +107,10 @@ class Authority:
         return f"Authority(digest={self.digest})"
 
     @classmethod
-    def create(cls, cluster_id: str, now_s: float) -> Self:
-        """Make a new authority, good for 20 years."""
+    def create(cls, cluster_id: str, now_s: float, ca_name: str = "swarmpy-ca") -> Self:
+        """Make a new authority, good for 20 years. A successor needs another `ca_name`."""
         key = ec.generate_private_key(ec.SECP256R1())
-        name = _name("swarmpy-ca", "swarmpy-ca", cluster_id)
+        name = _name(ca_name, "swarmpy-ca", cluster_id)
         builder = (
             _builder(name, name, key.public_key(), now_s, CA_LIFETIME_S)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
-from cryptography.exceptions import InvalidSignature
-
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.seams import Disk
@@ -16,6 +14,7 @@ from swarmpy.security.identity_file import IdentityParts, sealed_block, split
 from swarmpy.security.keys import read_key
 from swarmpy.security.node_key import find_seal
 from swarmpy.security.sealed import Seal
+from swarmpy.security.trust import is_issued_by
 
 IDENTITY_FILE: Final = "node.pem"
 ADMIN_REMEDY: Final = (
@@ -34,6 +33,7 @@ class NodeIdentity:
     certificate_pem: bytes = field(repr=False)
     key_pem: bytes = field(repr=False)
     ca_certificate_pem: bytes = field(repr=False)
+    """The trusted roots: two during a CA rotation."""
 
     @classmethod
     def read(cls, certificate_pem: bytes, key_pem: bytes, ca_certificate_pem: bytes) -> Self:
@@ -45,10 +45,8 @@ class NodeIdentity:
         certificate = read_certificate(certificate_pem)
         if read_key(key_pem).public_key() != certificate.public_key():
             raise InvalidInput("the node's key is not the one of its certificate")
-        try:
-            certificate.verify_directly_issued_by(read_certificate(ca_certificate_pem))
-        except (InvalidSignature, ValueError, TypeError) as error:
-            raise InvalidInput("the node's certificate is of another swarm") from error
+        if not is_issued_by(certificate, ca_certificate_pem):
+            raise InvalidInput("the node's certificate is of another swarm")
         subject = subject_of(certificate)
         return cls(
             subject.node_id,

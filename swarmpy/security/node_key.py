@@ -1,4 +1,4 @@
-"""Finds an existing node key without asking anybody, for programs that read a state directory."""
+"""Finds an existing node key without a prompt, for programs that read a state directory."""
 
 from __future__ import annotations
 

@@ -16,6 +16,7 @@ from swarmpy.errors import PermissionDenied
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.security.certificates import read_certificate, subject_of
 from swarmpy.security.keys import read_key
+from swarmpy.security.trust import is_issued_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +43,8 @@ def verify_possession(
         InvalidInput: the certificate cannot be parsed.
     """
     certificate = read_certificate(certificate_pem)
-    try:
-        certificate.verify_directly_issued_by(read_certificate(ca_certificate_pem))
-    except (InvalidSignature, ValueError, TypeError) as error:
-        raise PermissionDenied("the certificate was not issued by this swarm's CA") from error
+    if not is_issued_by(certificate, ca_certificate_pem):
+        raise PermissionDenied("the certificate was not issued by this swarm's CA")
     subject, key = subject_of(certificate), certificate.public_key()
     if subject.role == NODE_ROLE_UNSPECIFIED or not isinstance(key, ec.EllipticCurvePublicKey):
         raise PermissionDenied("the certificate is not a node certificate")

@@ -31,7 +31,7 @@ def verify_offer(ca_pem: bytes, ca_digest: str, leaf_der: bytes, now_s: float) -
         raise TokenRefused(
             "this token is for another swarm than the one that answers at this address",
             remedy="check the address, or make a token on one of that swarm's managers: "
-            "swarmpy token create",
+            "swarmpy token create (a CA rotation invalidates earlier tokens)",
         )
     leaf = x509.load_der_x509_certificate(leaf_der)
     try:

@@ -29,6 +29,9 @@ GRPC_CONNECT_S = 20.0
 class MemoryTransport:
     """Implements `seams.Transport` for one host."""
 
+    identity_version = 0
+    """Channels ask for the identity at every call, so they never become outdated."""
+
     def __init__(self, network: MemoryNetwork, host: str, identity: Callable[[], Peer]) -> None:
         """`identity` is asked at every call: a node may get another role."""
         self._network = network

@@ -28,6 +28,8 @@ from tests.agent.fake_manager import FakeManager
 class PlainTransport:
     """gRPC without certificates: who calls is not what these tests are about."""
 
+    identity_version = 0
+
     def channel(self, address: str) -> grpc.aio.Channel:
         return grpc.aio.insecure_channel(address)
 

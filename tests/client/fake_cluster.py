@@ -44,6 +44,10 @@ class FakeCluster(FakeSwarm):
         self.key = request.key or "SWMKEY-1-ours"
         return api.UnlockKey(key=self.key)
 
+    async def RotateCa(self, request: Any, context: Any) -> Cluster:
+        self.called("RotateCa")
+        return Cluster(id=self.cluster.id, ca_rotation={"paused": request.pause})
+
     async def GetBackup(self, request: Any, context: Any) -> AsyncIterator[api.BackupChunk]:
         self.called("GetBackup")
         rows = StoreSnapshot(index=7, rows=Changes(cluster=[self.cluster]))

@@ -6,7 +6,12 @@ from swarmpy.core.credentials import ACTIVE_MAX, REVOKED_MAX, with_issued, with_
 from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.manager.api.accounts import Accounts
-from swarmpy.manager.credential_check import FOR_CREDENTIAL, certificate_of, require_valid
+from swarmpy.manager.credential_check import (
+    FOR_CREDENTIAL,
+    certificate_of,
+    require_valid,
+    while_valid,
+)
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Account, Credential
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
@@ -61,6 +66,8 @@ async def test_only_the_revoked_credential_is_refused_and_records_expire(seat):
     assert await listed(seat) == {}
     third = await issue(seat)
     assert [one.id for one in seat.store.view.accounts.get("ci").credentials] == [third.serial]
+    with pytest.raises(PermissionDenied, match="has expired"):  # on a connection that stayed open
+        await while_valid(seat, first, None, None)
 
 
 @pytest.mark.parametrize("by_file", [True, False])

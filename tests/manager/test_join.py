@@ -36,6 +36,8 @@ _, CSR_PEM = new_key_and_csr()
 class NoTransport:
     """For managers that need not call anybody."""
 
+    identity_version = 0
+
     def channel(self, address: str) -> grpc.aio.Channel:
         raise AssertionError(f"nobody should be called, least of all {address}")
 

@@ -40,6 +40,8 @@ class Loopback:
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
 
+    identity_version = 0
+
     def channel(self, address: str) -> grpc.aio.Channel:
         return grpc.aio.insecure_channel(address, interceptors=_says(f"manager:{self._node_id}"))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from cryptography import x509
 
 from swarmpy.core.access import allows, rule_for
+from swarmpy.core.ca_rotation import pending_nodes, trusted_roots
 from swarmpy.core.credentials import (
     ID_DIGITS,
     SHORTEST_SERIAL_DIGITS,
@@ -15,6 +16,7 @@ from swarmpy.core.credentials import (
     with_revoked,
 )
 from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.manager.credential_check import is_trusted
 from swarmpy.manager.rights import find_account, rights_of
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.upgraded import require_upgraded
@@ -28,14 +30,17 @@ from swarmpy.pb.control_pb2 import (
     ListCredentialsResponse,
     RevokeCredentialRequest,
 )
-from swarmpy.pb.objects_pb2 import Account, Credential
-from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
-from swarmpy.security.certificates import CLOCK_SKEW_S, read_certificate, subject_of
+from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_TRUST, Account, Credential
+from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED, NODE_STATE_READY
+from swarmpy.security.certificates import CLOCK_SKEW_S, Authority, read_certificate, subject_of
+from swarmpy.security.trust import issuer_name
 from swarmpy.store.editor import Editor
 from swarmpy.store.view import View
 
 TTL_S = 3600.0
 TTL_MAX_S = 365 * 86400.0
+NEW_ROOT_WAIT_S = 5.0
+"""How long a new credential is held back until the managers trust the CA that signs it."""
 
 
 class Accounts:
@@ -48,7 +53,8 @@ class Accounts:
         ttl_s = request.ttl_s or TTL_S
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
-        authority, account_id = self._seat.authority(), find_account(view, request.account).id
+        account_id = find_account(view, request.account).id
+        authority, roots_pem = await self._signer()
         certificate_pem = authority.sign(
             request.csr_pem,
             node_id=account_id,
@@ -60,13 +66,28 @@ class Accounts:
         record = _record_of(read_certificate(certificate_pem))
 
         def decide(tx: Editor) -> None:
-            records = tx.view.accounts.get(account_id).credentials
+            records = _usable(tx.view, tx.view.accounts.get(account_id), self._seat.now_ms)
             _store(tx, account_id, with_issued(records, record, self._seat.now_ms))
 
         await self._seat.write(decide)
-        return CertifyAccountResponse(
-            certificate_pem=certificate_pem, ca_certificate_pem=authority.ca_certificate_pem
-        )
+        return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
+
+    async def _signer(self) -> tuple[Authority, bytes]:
+        """Return the CA for a new credential, and the roots that its holder must trust.
+
+        During a rotation that is always the new CA, so that the credential outlasts it.
+        """
+        seat, view = self._seat, self._seat.store.view
+        give_up_at_s = seat.clock.monotonic() + NEW_ROOT_WAIT_S
+        while (rotation := view.cluster.ca_rotation).phase == CA_ROTATION_PHASE_TRUST:
+            up = [one for one in seat.managers() if one.status.state == NODE_STATE_READY]
+            if not pending_nodes(rotation, up) or seat.clock.monotonic() >= give_up_at_s:
+                new_pem = rotation.new_certificate_pem
+                return Authority(
+                    new_pem, rotation.new_key_pem
+                ), new_pem + rotation.old_certificate_pem
+            await seat.clock.sleep(NEW_ROOT_WAIT_S / 50)
+        return seat.authority(), trusted_roots(view.cluster)
 
     async def check_access(self, request: CheckAccessRequest) -> CheckAccessResponse:
         """Say whether an account may do something. Whoever asks without one may do everything."""
@@ -85,7 +106,7 @@ class Accounts:
         listed = ListCredentialsResponse()
         for account in sorted(accounts, key=lambda one: one.spec.name):
             listed.credentials.extend(
-                _described(view, account, unexpired(account.credentials, self._seat.now_ms))
+                _described(view, account, _usable(view, account, self._seat.now_ms))
             )
         return listed
 
@@ -99,7 +120,7 @@ class Accounts:
             require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
             record = Credential(revoked_at_ms=now_ms)
             record.MergeFrom(found)  # an earlier time of revocation stays
-            _store(tx, account.id, with_revoked(account.credentials, record, now_ms))
+            _store(tx, account.id, with_revoked(_usable(view, account, now_ms), record, now_ms))
             return _described(view, account, [record])[0]
 
         return await self._seat.write(decide)
@@ -148,9 +169,15 @@ def _find_credential(
     return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
 
 
+def _usable(view: View, account: Account, now_ms: int) -> list[Credential]:
+    """Return the records without those that have expired or whose CA was retired."""
+    return [one for one in unexpired(account.credentials, now_ms) if is_trusted(view, one.issuer)]
+
+
 def _record_of(certificate: x509.Certificate) -> Credential:
     return Credential(
         id=credential_id(certificate.serial_number),
+        issuer=issuer_name(certificate),
         issued_at_ms=int(certificate.not_valid_before_utc.timestamp() + CLOCK_SKEW_S) * 1000,
         expires_at_ms=int(certificate.not_valid_after_utc.timestamp()) * 1000,
     )

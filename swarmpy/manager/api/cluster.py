@@ -7,18 +7,22 @@ from swarmpy.core.validate import validate_cluster_settings
 from swarmpy.errors import WrongState
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.serving import Send
+from swarmpy.manager.upgraded import require_upgraded
 from swarmpy.pb.control_pb2 import (
     BackupChunk,
     GetBackupRequest,
     GetClusterRequest,
     GetUnlockKeyRequest,
+    RotateCaRequest,
     RotateUnlockKeyRequest,
     UnlockKey,
     UpdateClusterRequest,
 )
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.objects_pb2 import Cluster
+from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_TRUST, CaRotation, Cluster
+from swarmpy.security.certificates import Authority
 from swarmpy.security.operator_keys import UNLOCK_KEY
+from swarmpy.security.trust import issuer_of
 from swarmpy.store.editor import Editor
 
 CHUNK_BYTES = 1 << 20
@@ -71,6 +75,39 @@ class Clusters:
         await self._seat.write(decide)
         return UnlockKey(key=UNLOCK_KEY.shown(fresh))
 
+    async def rotate_ca(self, request: RotateCaRequest) -> Cluster:
+        """Start a CA rotation. If one is in progress, only pause or resume it."""
+        seat = self._seat
+        await seat.read()
+
+        def decide(tx: Editor) -> None:
+            with tx.clusters.edit(tx.view.cluster.id) as cluster:
+                if not cluster.HasField("ca_rotation"):
+                    require_upgraded(tx.view.nodes, "rotate the CA")
+                    cluster.ca_rotation.CopyFrom(self._new_rotation(cluster))
+                if request.pause and cluster.ca_rotation.phase != CA_ROTATION_PHASE_TRUST:
+                    raise WrongState(
+                        "the CA rotation cannot be paused any more: the new CA is in use",
+                        remedy="follow it with swarmpy swarm ca --rotate",
+                    )
+                cluster.ca_rotation.paused = request.pause
+
+        await seat.write(decide)
+        return _shown(seat.store.view.cluster)
+
+    def _new_rotation(self, cluster: Cluster) -> CaRotation:
+        name = f"swarmpy-ca-{self._seat.ids.new_id()}"
+        successor = Authority.create(cluster.id, self._seat.clock.now(), name)
+        return CaRotation(
+            phase=CA_ROTATION_PHASE_TRUST,
+            old_name=issuer_of(cluster.ca_certificate_pem),
+            new_name=name,
+            old_certificate_pem=cluster.ca_certificate_pem,
+            new_certificate_pem=successor.ca_certificate_pem,
+            new_key_pem=successor.ca_key_pem,
+            started_at_ms=self._seat.now_ms,
+        )
+
     def _key(self, given: str) -> bytes:
         """Return the key that was given, or a new one. Raises InvalidInput."""
         return UNLOCK_KEY.parse(given) if given else UNLOCK_KEY.create(self._seat.rng)
@@ -92,6 +129,8 @@ def _shown(cluster: Cluster) -> Cluster:
     copy = Cluster()
     copy.CopyFrom(cluster)
     copy.ClearField("ca_key_pem")
+    if copy.HasField("ca_rotation"):
+        copy.ca_rotation.ClearField("new_key_pem")
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
     copy.ClearField("acme_key_pem")

@@ -11,6 +11,7 @@ from swarmpy.core.lan import ANOTHER_SUBNET, clashes
 from swarmpy.core.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.tell import port_name
 from swarmpy.errors import InvalidInput, TimedOut
+from swarmpy.manager.credential_check import require_valid
 from swarmpy.manager.dispatcher.liveness import store_state
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.version_check import VersionCheck
@@ -47,6 +48,7 @@ class Agents:
         """Serve one agent until it goes, is removed, or this manager stops leading."""
         lead = self._lead()
         require_node(self._seat.store.view, peer)
+        require_valid(self._seat.store.view, peer.certificate)
         hello = await self._first(messages)
         async with self._versions.admitted(peer, hello):
             await self._serve(lead, peer, hello, messages, send)

@@ -6,7 +6,9 @@ from collections.abc import Callable
 
 import structlog
 
+from swarmpy.core.ca_rotation import trusted_roots
 from swarmpy.errors import InvalidInput
+from swarmpy.manager.credential_check import require_valid
 from swarmpy.manager.dispatcher.session import role_due
 from swarmpy.manager.enroll import Enrollment, sign
 from swarmpy.manager.events import tell_of_node
@@ -18,12 +20,18 @@ from swarmpy.pb.dispatcher_pb2 import (
     JoinQuorumResponse,
     RenewCertificateRequest,
     RenewCertificateResponse,
+    ReportCaRequest,
+    ReportCaResponse,
 )
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
+from swarmpy.pb.objects_pb2 import NodeCa
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.editor import Editor
 
 log = structlog.get_logger()
+
+NAME_MAX = 64
+"""Of a common name (RFC 5280)."""
 
 
 class Membership:
@@ -40,17 +48,35 @@ class Membership:
         self._lead()
         view = await self._seat.read()
         node = require_node(view, peer)
+        require_valid(view, peer.certificate)
         certificate_pem = sign(self._seat, request.csr_pem, node.id, role_due(node))
         log.info("certificate_renewed", node=node.id)
         return RenewCertificateResponse(
-            certificate_pem=certificate_pem, ca_certificate_pem=view.cluster.ca_certificate_pem
+            certificate_pem=certificate_pem, ca_certificate_pem=trusted_roots(view.cluster)
         )
+
+    async def report_ca(self, peer: Peer, request: ReportCaRequest) -> ReportCaResponse:
+        """Record which roots a node trusts, and which CA issued the certificate of this call."""
+        self._lead()
+        if len(request.trusted) > 2 or any(len(name) > NAME_MAX for name in request.trusted):
+            raise InvalidInput("trusted: expected the names of one or two CAs")
+        reported = NodeCa(issuer=peer.certificate.issuer, trusted=sorted(request.trusted))
+
+        def decide(tx: Editor) -> None:
+            require_valid(tx.view, peer.certificate)
+            if require_node(tx.view, peer).status.ca != reported:
+                with tx.nodes.edit(peer.node_id) as node:
+                    node.status.ca.CopyFrom(reported)
+
+        await self._seat.write(decide)
+        return ReportCaResponse()
 
     async def join_quorum(self, peer: Peer, request: JoinQuorumRequest) -> JoinQuorumResponse:
         """Make a manager a voter. Asking again does no harm."""
         self._lead()
         manager = request.manager
         node = require_manager(await self._seat.read(), peer)
+        require_valid(self._seat.store.view, peer.certificate)
         if not manager.raft_address or not manager.api_address:
             raise InvalidInput("a manager joins the quorum with its Raft and its API address")
         consensus = self._seat.consensus
@@ -71,4 +97,5 @@ class Membership:
         """Admit a node that asked another manager."""
         self._lead()
         require_manager(self._seat.store.view, peer)
+        require_valid(self._seat.store.view, peer.certificate)
         return await Enrollment(self._seat).admit(request)

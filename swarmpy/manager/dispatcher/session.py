@@ -11,6 +11,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 
+from swarmpy.core.ca_rotation import update_for_nodes
 from swarmpy.errors import Unavailable
 from swarmpy.manager.dispatcher.assignments import (
     Held,
@@ -26,6 +27,7 @@ from swarmpy.manager.leash import Leash
 from swarmpy.manager.serving import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AssignmentDiff,
+    CaUpdate,
     GossipAccess,
     LeftTasks,
     ManagerMessage,
@@ -56,6 +58,7 @@ class Session:
         self._told_role = role
         self._told_managers = Managers()
         self._told_gossip = GossipAccess()
+        self._told_ca = CaUpdate()
         self._told: Held | None = None
         self._version = 0
         self._acknowledged = 0
@@ -142,6 +145,7 @@ class Session:
             yield from self._managers(managers())
             yield from self._role(view.nodes.find(self.node_id))
             yield from self._gossip(view)
+            yield from self._ca(view)
         if self._left:
             left, self._left = self._left, []
             yield ManagerMessage(left=LeftTasks(ids=left))
@@ -199,6 +203,12 @@ class Session:
         message = ManagerMessage(gossip=access)
         message.gossip.addresses.extend(addresses_for(self.node_id, view))
         yield message
+
+    def _ca(self, view: View) -> Iterator[ManagerMessage]:
+        for update in map(update_for_nodes, view.clusters):
+            if update is not None and update != self._told_ca:
+                self._told_ca = update
+                yield ManagerMessage(ca=update)
 
     def _role(self, node: Node | None) -> Iterator[ManagerMessage]:
         role = NODE_ROLE_UNSPECIFIED if node is None else role_due(node)

@@ -1,0 +1,198 @@
+"""The leader's side of a CA rotation, and joins and recovery in each of its phases."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+
+import pytest
+
+from swarmpy.core.ca_rotation import advance, pending_nodes, required_state, trusted_roots
+from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.daemon.self_signing import sign_from_state
+from swarmpy.errors import PermissionDenied, Unavailable, WrongState
+from swarmpy.manager.api.accounts import Accounts
+from swarmpy.manager.api.cluster import Clusters
+from swarmpy.manager.api.tokens import Tokens
+from swarmpy.manager.ca_rotation import CaRotationDuty
+from swarmpy.manager.credential_check import require_valid
+from swarmpy.manager.dispatcher.membership import Membership
+from swarmpy.manager.enroll import Enrollment, sign
+from swarmpy.manager.host_certificates import HostCertificates
+from swarmpy.manager.join_server import JoinServer
+from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest, ReportCaRequest
+from swarmpy.pb.join_pb2 import JoinRequest
+from swarmpy.pb.objects_pb2 import (
+    CA_ROTATION_PHASE_ISSUE,
+    CA_ROTATION_PHASE_RETIRE,
+    CA_ROTATION_PHASE_TRUST,
+    Account,
+    Route,
+)
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
+from swarmpy.rpc.join_client import join, rejoin
+from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
+from swarmpy.rpc.streams import on_streams
+from swarmpy.security.certificates import new_key_and_csr, read_certificate
+from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.trust import issuer_of
+from swarmpy.testing import builders
+from tests.daemon.test_renewal import listening
+from tests.manager.one_manager import leading_seat, put, worker
+from tests.manager.test_join import NoTransport
+from tests.manager.test_rejoin import expired
+
+
+@pytest.fixture
+async def seat():
+    made = await leading_seat()
+    await put(made.store, nodes=[builders.node("w1")], accounts=[Account(id="ci")])
+    async with made.store.update() as tx:
+        for node_id in ("m1", "w1"):
+            with tx.nodes.edit(node_id) as node:
+                node.description.protocols.extend(to_wire(SUPPORTED))
+    return made
+
+
+async def rotate(seat, *, pause=False):
+    return await Clusters(seat).rotate_ca(api.RotateCaRequest(pause=pause))
+
+
+async def next_phase(seat):
+    async with seat.store.update() as tx:
+        with tx.clusters.edit("c1") as cluster:
+            advance(cluster)
+
+
+async def report(seat, *node_ids):
+    state = required_state(seat.store.view.cluster.ca_rotation)
+    for node_id in node_ids:
+        peer = replace(worker(node_id), certificate=PeerCertificate(issuer=state.issuer))
+        await Membership(seat, lambda: None).report_ca(peer, ReportCaRequest(trusted=state.trusted))
+
+
+async def phase_after_a_new_leader(seat):
+    running = asyncio.create_task(CaRotationDuty(seat).run())
+    await seat.clock.advance(30)
+    running.cancel()
+    await asyncio.wait([running])
+    return seat.store.view.cluster.ca_rotation.phase
+
+
+def identity_now(seat, node_id="m1", role=NODE_ROLE_MANAGER):
+    key_pem, csr_pem = new_key_and_csr()
+    roots = trusted_roots(seat.store.view.cluster)
+    return NodeIdentity.read(sign(seat, csr_pem, node_id, role), key_pem, roots)
+
+
+@contextlib.asynccontextmanager
+async def join_address(seat, identity):
+    port = ClusterPort(lambda: identity)
+    server = JoinServer(seat, NoTransport())
+    port.register(JOIN_PROTOCOL, on_streams(server.handle), needs_certificate=False)
+    async with listening(port) as address:
+        yield address
+
+
+async def new_token(seat):
+    return (await Tokens(seat).create_token(api.CreateTokenRequest(role=NODE_ROLE_WORKER))).secret
+
+
+async def test_each_phase_waits_for_every_node_and_any_leader_continues(seat):
+    view, old = seat.store.view, identity_now(seat)
+    await new_token(seat)
+    shown = await rotate(seat)
+    assert not shown.ca_rotation.new_key_pem
+    assert (await rotate(seat)).ca_rotation == shown.ca_rotation
+    for phase in (CA_ROTATION_PHASE_TRUST, CA_ROTATION_PHASE_ISSUE, CA_ROTATION_PHASE_RETIRE):
+        assert await phase_after_a_new_leader(seat) == phase
+        await report(seat, "m1")
+        assert await phase_after_a_new_leader(seat) == phase
+        assert [node.id for node in pending_nodes(view.cluster.ca_rotation, view.nodes)] == ["w1"]
+        assert len(view.join_tokens) == (phase == CA_ROTATION_PHASE_TRUST)
+        await report(seat, "w1")
+    assert not await phase_after_a_new_leader(seat)
+    assert trusted_roots(view.cluster) == shown.ca_rotation.new_certificate_pem
+    assert not (await Clusters(seat).get_cluster(api.GetClusterRequest())).HasField("ca_rotation")
+    peer = peer_of_certificate(read_certificate(old.certificate_pem))
+    renewal = RenewCertificateRequest(csr_pem=new_key_and_csr()[1])
+    with pytest.raises(PermissionDenied, match="replaced"):
+        await Membership(seat, lambda: None).renew_certificate(peer, renewal)
+
+
+async def test_a_credential_issued_during_the_pause_outlasts_the_rotation(seat):
+    await rotate(seat, pause=True)
+    await report(seat, "m1", "w1")
+    assert await phase_after_a_new_leader(seat) == CA_ROTATION_PHASE_TRUST
+    request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
+    answer = await Accounts(seat).certify_account(request)
+    assert answer.ca_certificate_pem.count(b"BEGIN") == 2
+    await rotate(seat)
+    assert await phase_after_a_new_leader(seat) == CA_ROTATION_PHASE_ISSUE
+    with pytest.raises(WrongState, match="cannot be paused"):
+        await rotate(seat, pause=True)
+    await next_phase(seat)
+    peer = peer_of_certificate(read_certificate(answer.certificate_pem))
+    require_valid(seat.store.view, peer.certificate)
+
+
+async def test_older_nodes_prevent_a_rotation_and_cannot_join_during_one(seat):
+    await put(seat.store, nodes=[builders.node("old")])
+    with pytest.raises(WrongState, match=r"older version.*old"):
+        await rotate(seat)
+    assert not seat.store.view.cluster.HasField("ca_rotation")
+    async with seat.store.update() as tx:
+        tx.nodes.delete("old")
+    await rotate(seat)
+    with pytest.raises(WrongState, match="rotating its CA"):
+        await Enrollment(seat).admit(JoinRequest(now_ms=seat.now_ms))
+
+
+@pytest.mark.parametrize("steps", [0, 1])
+@pytest.mark.parametrize("manager_is_renewed", [False, True])
+async def test_an_expired_worker_recovers_during_a_rotation(seat, steps, manager_is_renewed):
+    await rotate(seat)
+    manager, node = identity_now(seat), expired()
+    if steps:
+        node = replace(node, ca_certificate_pem=manager.ca_certificate_pem)
+        await next_phase(seat)
+    async with join_address(seat, identity_now(seat) if manager_is_renewed else manager) as address:
+        renewed, _ = await rejoin(address, node, seat.now_ms)
+    cluster = seat.store.view.cluster
+    assert issuer_of(renewed.certificate_pem) == required_state(cluster.ca_rotation).issuer
+    assert renewed.ca_certificate_pem == trusted_roots(cluster)
+
+
+async def test_a_join_never_trusts_a_root_that_its_token_does_not_pin(seat):
+    await rotate(seat)
+    not_renewed, csr_pem = identity_now(seat), new_key_and_csr()[1]
+    await next_phase(seat)
+    token = await new_token(seat)
+    async with join_address(seat, not_renewed) as address:
+        with pytest.raises(Unavailable, match="rotating its CA"):
+            await join(address, token, csr_pem, seat.now_ms)
+    async with join_address(seat, identity_now(seat)) as address:
+        response = await join(address, token, csr_pem, seat.now_ms)
+    assert response.ca_certificate_pem == trusted_roots(seat.store.view.cluster)
+
+
+async def test_a_manager_never_signs_itself_back_to_the_old_ca(seat):
+    await rotate(seat)
+    before = identity_now(seat)
+    await next_phase(seat)
+    after = sign_from_state(seat.store.view, before, seat.clock.now())
+    assert issuer_of(after.certificate_pem) == seat.store.view.cluster.ca_rotation.new_name
+    assert after.ca_certificate_pem == before.ca_certificate_pem
+    with pytest.raises(WrongState, match="older than"):
+        sign_from_state((await leading_seat()).store.view, after, seat.clock.now())
+
+
+async def test_ingress_certificates_follow_the_new_ca(seat):
+    spec = {"name": "shop", "matches": [{"hosts": ["shop.example"]}], "tls": {"cluster": True}}
+    await put(seat.store, routes=[Route(id="r", spec=spec)])
+    rotation = (await rotate(seat)).ca_rotation
+    for issuer in (rotation.old_name, rotation.new_name):
+        await HostCertificates(seat).look()
+        assert [issuer_of(row.chain_pem) for row in seat.store.view.certificates] == [issuer]
+        await next_phase(seat)
