@@ -65,7 +65,8 @@ class ControlGate:
         self._transport = transport
         self._ground = ground
         self._peer_of = peer_of
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[tuple[str, int], grpc.aio.Channel] = {}
+        """By address and identity: a channel keeps the certificates that it was made with."""
 
     async def close(self) -> None:
         """Drop the channels to other managers."""
@@ -99,7 +100,8 @@ class ControlGate:
                 if leader != HERE:
                     on_behalf = (FOR_ACCOUNT, account_id), (FOR_CREDENTIAL, certificate.encode())
                     return await self._forward(method, leader, request, caller, context, on_behalf)
-                require_valid(self._seat.store.view, certificate)
+                for shown in (peer.certificate, certificate):
+                    require_valid(self._seat.store.view, shown)
                 send: Send = caller.send
                 if account_id:
                     request, send = await let_in(self._seat, account_id, method, request, send)
@@ -207,9 +209,10 @@ class ControlGate:
         Raises:
             NotLeader: nobody answers there, so nothing was sent: it may not lead any more.
         """
-        if leader not in self._channels:
-            self._channels[leader] = self._transport.channel(leader)
-        channel = self._channels[leader]
+        key = leader, self._transport.identity_version
+        if key not in self._channels:
+            self._channels[key] = self._transport.channel(leader)
+        channel = self._channels[key]
         if channel.get_state(try_to_connect=True) is not grpc.ChannelConnectivity.READY:
             await self._connected(channel, leader)
         asks = "stream" if method.streams_request else "unary"
