@@ -53,7 +53,7 @@ class Peer:
     local: bool = False
     account_id: str = ""
     """Of somebody who is no node, and may do what the roles of this account allow."""
-    certificate: PeerCertificate = field(default_factory=PeerCertificate, compare=False)
+    certificate: PeerCertificate = field(default_factory=PeerCertificate, compare=False, repr=False)
 
     @property
     def is_manager(self) -> bool:

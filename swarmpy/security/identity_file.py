@@ -17,7 +17,7 @@ from swarmpy.errors import InvalidInput
 
 VERSION: Final = 2
 _SEALED_LABEL: Final = b"SWARMPY SEALED KEY V"
-_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----\n?", re.DOTALL)
+PEM_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----\n?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class IdentityParts:
 
 def split(data: bytes) -> IdentityParts:
     """Parse an identity file. Raises InvalidInput."""
-    blocks = list(_BLOCK.finditer(data))
+    blocks = list(PEM_BLOCK.finditer(data))
     keys = [b for b in blocks if b[1].endswith(b"PRIVATE KEY") or b[1].startswith(_SEALED_LABEL)]
     certificates = [block[0] for block in blocks if block[1] == b"CERTIFICATE"]
     if len(keys) != 1 or len(certificates) < 2:

@@ -80,6 +80,6 @@ def test_what_is_no_backup_is_refused(data: bytes) -> None:
 
 def test_a_newer_format_says_so() -> None:
     file = BackupFile.FromString(DATA.removeprefix(MAGIC))
-    file.format = 2
+    file.format = 3
     with pytest.raises(InvalidInput, match="newer swarmpy"):
         ClosedBackup("b", MAGIC + file.SerializeToString())

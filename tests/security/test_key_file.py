@@ -103,6 +103,6 @@ def test_whoever_changes_the_label_cannot_open_the_keys(
 
 def test_a_newer_format_says_so(path: Path) -> None:
     file = KeyFile.FromString(encode(LABEL, KEYS, KEY, random.Random(1)))
-    file.format = 2
+    file.format = 3
     with pytest.raises(StorageCorrupt, match="newer swarmpy"):
         read(path, file.SerializeToString())
