@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.ca_rotation import trusted_roots
 from swarmpy.core.cluster_settings import DAY_S, certificate_grace_s
 from swarmpy.core.protocol_versions import (
     SUPPORTED,
@@ -14,6 +15,7 @@ from swarmpy.manager.dispatcher.session import role_due
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.permission import require_member
 from swarmpy.manager.seat import Seat
+from swarmpy.manager.upgraded import is_upgraded
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse, QuorumMember
 from swarmpy.pb.objects_pb2 import JoinToken, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
@@ -52,6 +54,12 @@ class Enrollment:
             NotLeader, OutcomeUnknown: as every write.
         """
         self._check_clock(request)
+        is_rotating = self._seat.store.view.cluster.HasField("ca_rotation")
+        if is_rotating and not is_upgraded(request.protocols):
+            raise WrongState(
+                "the swarm is rotating its CA, which this node's version cannot take part in",
+                remedy="upgrade this node, or join when the rotation has finished",
+            )
         if request.expired_certificate_pem:
             return await self._renew(request)
         return await self._add(request)
@@ -65,23 +73,23 @@ class Enrollment:
             ("the joining node", from_wire(request.protocols)),
             ("the leader", SUPPORTED),
         )
-        certificate_pem = sign(seat, request.csr_pem, node_id, role)
 
-        def decide(tx: Editor) -> None:
+        def decide(tx: Editor) -> JoinResponse:
             token = usable_token(tx.view, request, seat.now_ms)
+            certificate_pem = sign(seat, request.csr_pem, node_id, role)
             with tx.join_tokens.edit(token.id) as used:
                 used.uses_left -= 1
             node = tx.nodes.create(_new_node(node_id, role, seat.now_ms))
             tell_of_node(seat, tx, node, "NodeJoined", f"with token {token.id}")
+            return self._response(node_id, role, certificate_pem)
 
-        await seat.write(decide)
-        return self._response(node_id, role, certificate_pem)
+        return await seat.write(decide)
 
     async def _renew(self, request: JoinRequest) -> JoinResponse:
         seat = self._seat
         view = await seat.read()
         proven = verify_possession(
-            view.cluster.ca_certificate_pem,
+            trusted_roots(view.cluster),
             request.expired_certificate_pem,
             request.csr_pem,
             request.csr_signature,
@@ -113,6 +121,7 @@ class Enrollment:
             cluster_id=seat.store.view.cluster.id,
             role=role,
             certificate_pem=certificate_pem,
+            trusted_pem=trusted_roots(seat.store.view.cluster),
             api_addresses=seat.api_addresses(),
             members=self._members() if role == NODE_ROLE_MANAGER else (),
         )

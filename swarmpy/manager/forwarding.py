@@ -72,7 +72,8 @@ class ControlGate:
         self._transport = transport
         self._ground = ground
         self._peer_of = peer_of
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[tuple[str, int], grpc.aio.Channel] = {}
+        """By address and identity: a channel keeps the certificates that it was made with."""
 
     async def close(self) -> None:
         """Drop the channels to other managers."""
@@ -112,7 +113,8 @@ class ControlGate:
                         *(() if impersonated is None else [self._passed_on(impersonated)]),
                     )
                     return await self._forward(method, leader, request, caller, context, on_behalf)
-                require_valid(self._seat.store.view, certificate)
+                for shown in (peer.certificate, certificate):
+                    require_valid(self._seat.store.view, shown)
                 send: Send = caller.send
                 ACTOR.set(ADMINISTRATOR)
                 if account_id or impersonated:
@@ -228,9 +230,10 @@ class ControlGate:
         Raises:
             NotLeader: nobody answers there, so nothing was sent: it may not lead any more.
         """
-        if leader not in self._channels:
-            self._channels[leader] = self._transport.channel(leader)
-        channel = self._channels[leader]
+        key = leader, self._transport.identity_version
+        if key not in self._channels:
+            self._channels[key] = self._transport.channel(leader)
+        channel = self._channels[key]
         if channel.get_state(try_to_connect=True) is not grpc.ChannelConnectivity.READY:
             await self._connected(channel, leader)
         asks = "stream" if method.streams_request else "unary"

@@ -8,15 +8,17 @@ from swarmpy.core.protocol_versions import DISPATCHER, from_wire
 from swarmpy.errors import WrongState
 from swarmpy.manager.events import name_of
 from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import ProtocolVersions
+
+
+def is_upgraded(protocols: Iterable[ProtocolVersions]) -> bool:
+    """Return whether a node with these protocol versions is newer than the first release."""
+    return from_wire(protocols)[DISPATCHER].newest >= 2
 
 
 def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
     """Raise WrongState unless all of `nodes` have reported dispatcher version 2 or later."""
-    old = sorted(
-        name_of(node)
-        for node in nodes
-        if from_wire(node.description.protocols)[DISPATCHER].newest < 2
-    )
+    old = sorted(name_of(node) for node in nodes if not is_upgraded(node.description.protocols))
     if old:
         raise WrongState(
             f"cannot {operation}: these nodes run an older version or have never connected: "

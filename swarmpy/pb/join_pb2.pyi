@@ -27,15 +27,19 @@ class JoinOffer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    OTHER_CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     ca_certificate_pem: _builtins.bytes
+    other_ca_certificate_pem: _builtins.bytes
+    """the second trusted root during a CA rotation"""
     def __init__(
         self,
         *,
         ca_certificate_pem: _builtins.bytes = ...,
+        other_ca_certificate_pem: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate_pem", b"ca_certificate_pem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate_pem", b"ca_certificate_pem", "other_ca_certificate_pem", b"other_ca_certificate_pem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -120,6 +124,7 @@ class JoinResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     ERROR_CLASS_FIELD_NUMBER: _builtins.int
+    TRUSTED_PEM_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """empty when it worked"""
     remedy: _builtins.str
@@ -131,6 +136,8 @@ class JoinResponse(_message.Message):
     """set by the joining node, from the offer that it has checked"""
     error_class: _builtins.str
     """in swarmpy/errors.py; empty means TokenRefused"""
+    trusted_pem: _builtins.bytes
+    """all roots that the node must trust; empty from an older leader"""
     @_builtins.property
     def api_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the managers, the leader's first"""
@@ -152,10 +159,11 @@ class JoinResponse(_message.Message):
         members: _abc.Iterable[Global___QuorumMember] | None = ...,
         ca_certificate_pem: _builtins.bytes = ...,
         error_class: _builtins.str = ...,
+        trusted_pem: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role", "trusted_pem", b"trusted_pem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

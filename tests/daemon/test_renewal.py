@@ -31,6 +31,7 @@ from tests.manager.stopped_clock import EPOCH_S
 from tests.manager.test_join import NoTransport
 from tests.manager.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
 
+RAFT_PROTOCOL = "swarmpy-raft/1"
 LONG_LIVED = Authority.create("c1", EPOCH_S)
 SEAL = Seal(DataKeys.create(random.Random(1)), "w1", random.Random(2))
 

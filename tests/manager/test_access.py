@@ -174,7 +174,9 @@ async def test_a_watch_ends_with_its_account(managers: Managers) -> None:
 async def test_an_account_asks_of_its_own_rights_alone(managers: Managers) -> None:
     async with managers.channel("m1", VIEWER) as channel:
         request = api.CheckAccessRequest(account="shop_deployer", question=LIST_PODS)
-        answer = await control(channel).CheckAccess(request)
+        with pytest.raises(PermissionDenied, match="may not impersonate"), errors_from_the_wire():
+            await control(channel).CheckAccess(request)
+        answer = await control(channel).CheckAccess(api.CheckAccessRequest(question=LIST_PODS))
     assert (answer.user, answer.allowed) == ("system:serviceaccount:shop:viewer", True)
 
 

@@ -28,7 +28,7 @@ def test_every_package_says_what_it_is_for(package: Path) -> None:
 @pytest.mark.parametrize("path", OWN, ids=named)
 def test_every_module_starts_with_a_docstring(path: Path) -> None:
     lines = path.read_text().splitlines()
-    assert lines == [] or lines[0].startswith(('"""', "#!"))
+    assert lines == [] or lines[0].startswith(('"""', 'r"""', "#!"))
 
 
 @pytest.mark.parametrize("path", OWN, ids=named)
