@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.resources import ACCESS, CORE, RESOURCES
+from swarmpy.errors import PermissionDenied
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, RoleBindingSpec
 
 ANY = "*"
@@ -51,6 +52,27 @@ class Grant:
     namespace: str
     """Empty: in all of them, and for what is in none."""
     rules: Sequence[AccessRule]
+
+
+@dataclass(frozen=True, slots=True)
+class Rights:
+    """What one user may do."""
+
+    user: str
+    """The Kubernetes user name: "system:serviceaccount:shop:viewer"."""
+    grants: tuple[Grant, ...]
+
+    def allow(self, question: AccessQuestion) -> bool:
+        return allows(self.grants, question)
+
+    def require(self, questions: Iterable[AccessQuestion]) -> None:
+        """Raise PermissionDenied, which names the rule that is missing, unless all is allowed."""
+        for question in questions:
+            if not self.allow(question):
+                raise PermissionDenied(
+                    f"{self.user} may not {told(question)}",
+                    remedy=f"bind a role to it that has the rule {rule_for(question)}",
+                )
 
 
 def grants_to(

@@ -1,4 +1,4 @@
-"""One manager: it serves two gRPC services, and while it leads, every duty of the swarm.
+"""One manager: it serves its gRPC services, and while it leads, every duty of the swarm.
 
 leadership gained ──> Lead.run(): one TaskGroup of loops, sessions, liveness, quorum
 leadership lost   ──> all of it cancelled; calls that stand on it end with NotLeader

@@ -4,7 +4,7 @@ batch of a watch: what is taken away is gone at once.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
@@ -12,12 +12,9 @@ from typing import Any
 from swarmpy.core.access import (
     READ,
     USER,
-    Grant,
-    allows,
+    Rights,
     grants_to,
     needed_to_impersonate,
-    rule_for,
-    told,
 )
 from swarmpy.core.audit import ADMINISTRATOR, printable
 from swarmpy.core.resources import RESOURCES
@@ -42,25 +39,6 @@ CONTENT = {
 """Table -> fields that say what containers are given: for who may read workloads."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rights:
-    user: str
-    """As Kubernetes calls him: "system:serviceaccount:shop:viewer"."""
-    grants: tuple[Grant, ...]
-
-    def allow(self, question: AccessQuestion) -> bool:
-        return allows(self.grants, question)
-
-    def require(self, questions: Iterable[AccessQuestion]) -> None:
-        """Raise PermissionDenied, which names the rule that is missing, unless all is allowed."""
-        for question in questions:
-            if not self.allow(question):
-                raise PermissionDenied(
-                    f"{self.user} may not {told(question)}",
-                    remedy=f"bind a role to it that has the rule {rule_for(question)}",
-                )
-
-
 def rights_of(view: View, account: Account) -> Rights:
     """Return what the swarm says now that an account may do."""
     return rights_of_user(view, user_of(view, account))
@@ -73,7 +51,7 @@ def user_of(view: View, account: Account) -> str:
 
 
 def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
-    """Return the rights of a user name, which needs no account: bindings may name anybody."""
+    """Return the rights of a user name, which needs no account: bindings may name any user."""
     bindings = [
         (namespace_of(view, row) if row.stack_id else "", row.spec) for row in view.role_bindings
     ]
@@ -83,7 +61,7 @@ def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """A caller whose rights are limited: an account, or anybody who impersonates a user."""
+    """A caller whose rights are limited: an account, or a caller that impersonates a user."""
 
     account_id: str
     """Empty for an administrator."""

@@ -34,7 +34,7 @@ class Impersonation(NamedTuple):
 
 
 def impersonation_in(metadata: Mapping[str, Any]) -> Impersonation | None:
-    """Return whom a call impersonates. Raises InvalidInput if the metadata is malformed."""
+    """Return the user that a call impersonates. Raises InvalidInput for malformed metadata."""
     if IMPERSONATE not in metadata:
         return None
     try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cryptography import x509
 
-from swarmpy.core.access import SUPERUSERS, needed_to_impersonate, rule_for
+from swarmpy.core.access import SUPERUSERS, Rights, needed_to_impersonate, rule_for
 from swarmpy.core.ca_rotation import pending_nodes, trusted_roots
 from swarmpy.core.credentials import (
     ID_DIGITS,
@@ -18,7 +18,7 @@ from swarmpy.core.credentials import (
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.authorization.admission import CALLER
 from swarmpy.manager.credential_check import is_trusted
-from swarmpy.manager.rights import Rights, find_account, rights_of_user, user_of
+from swarmpy.manager.rights import find_account, rights_of_user, user_of
 from swarmpy.manager.seat import Seat
 from swarmpy.manager.upgraded import require_upgraded
 from swarmpy.pb.control_pb2 import (

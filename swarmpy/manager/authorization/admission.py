@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
-from swarmpy.core.access import EVERYTHING, rule_for, told
+from swarmpy.core.access import EVERYTHING, Rights, rule_for, told
 from swarmpy.core.pod import all_containers
 from swarmpy.core.references import task_spec
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
@@ -27,9 +27,6 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.editor import Editor
 from swarmpy.store.view import View
-
-if TYPE_CHECKING:
-    from swarmpy.manager.rights import Rights
 
 T = TypeVar("T")
 
