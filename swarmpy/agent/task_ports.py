@@ -34,6 +34,10 @@ log = structlog.get_logger()
 
 SYNC_S: Final = 1.5
 """Time for gossip to deliver the peers' announcements, and ours to them, after it has started."""
+MEMBERS_S: Final = 5.0
+"""How long a starting node waits for gossip to find other nodes; there may be none."""
+ANNOUNCEMENTS_S: Final = 3.0
+"""Further time for the announcements of the backends' nodes; a node without tunnels sends none."""
 START_S: Final = 10.0
 """How long routes wait for the tunnels when the daemon starts."""
 CHECK_S: Final = 5.0
@@ -146,8 +150,7 @@ class TaskPortRoutes:
     async def _keep(self) -> None:
         await self._has_services.wait()
         await self._has_members.wait()
-        if self._hosts:
-            await self._clock.sleep(SYNC_S)
+        await self._wait_for_gossip()
         self._started.set()
         while True:
             self._older, self._recent = self._recent, {}
@@ -157,6 +160,33 @@ class TaskPortRoutes:
                 await self._wait(self._changed, check_at_s)
                 self._changed.clear()
                 await self._install()
+
+    async def _wait_for_gossip(self) -> None:
+        """Wait for the other nodes: installing without them would remove tunnels that are in use.
+
+        A gossip process that has just started knows only its own node.
+        """
+
+        def backend_hosts() -> set[str]:
+            return {port.host for port in self._backends}
+
+        def knows_members() -> bool:
+            may_be_alone = not self._local
+            return bool(self._hosts or may_be_alone) and backend_hosts() <= {*self._hosts.values()}
+
+        def knows_tunnels() -> bool:
+            return backend_hosts() <= {peer.host for peer in self._peers.values()}
+
+        await self._wait_until(knows_members, MEMBERS_S)
+        if self._hosts:
+            await self._clock.sleep(SYNC_S)
+            await self._wait_until(knows_tunnels, ANNOUNCEMENTS_S)
+
+    async def _wait_until(self, condition: Callable[[], bool], limit_s: float) -> None:
+        until_s = self._clock.monotonic() + limit_s
+        while not condition() and self._clock.monotonic() < until_s:
+            self._changed.clear()
+            await self._wait(self._changed, until_s)
 
     async def _wait(self, event: asyncio.Event, until_s: float) -> None:
         with contextlib.suppress(TimeoutError):

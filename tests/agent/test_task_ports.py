@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.agent.task_ports import CHECK_S, GRACE_S, SYNC_S
+from swarmpy.agent.task_ports import ANNOUNCEMENTS_S, CHECK_S, GRACE_S, SYNC_S
 from swarmpy.core.task_ports import (
     TUNNEL_ENDS,
     NodePort,
@@ -106,7 +106,7 @@ async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(bed):
 @on_one_machine
 async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(bed):
     await start(bed, service(plaintext=True))
-    await bed.clock.sleep(SYNC_S + 1)
+    await bed.clock.sleep(SYNC_S + ANNOUNCEMENTS_S + 1)
     assert bed.overlay.task_ports.remote == {PORT: False}
     bed.manager.assign(service(has_backend=False))
     await bed.clock.sleep(CHECK_S - 1)
@@ -121,3 +121,22 @@ async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(bed):
     other.put_all(list(unready_endpoints([bound(state=TASK_STATE_STARTING)])))
     await bed.clock.sleep(SYNC_S + 1)
     assert bed.overlay.task_ports.remote == {PORT: True}
+
+
+@pytest.mark.parametrize(("member_after_s", "announcement_after_s"), [(4, 0), (0, SYNC_S + 1)])
+def test_a_starting_agent_keeps_the_tunnels_until_gossip_knows_the_backends_node(
+    member_after_s, announcement_after_s
+):
+    @on_one_machine
+    async def scenario(bed):
+        bed.overlay.tunnels_task_ports = True
+        await run_on_net(bed, net(), on_net(), service())
+        await bed.clock.sleep(member_after_s)
+        other = neighbour(bed)
+        await bed.clock.sleep(announcement_after_s)
+        assert bed.overlay.task_ports is None
+        other.put_all([announcement("n2", HOST, b"key", is_ready=True)])
+        await bed.clock.sleep(SYNC_S + 1)
+        assert bed.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
+
+    scenario()
