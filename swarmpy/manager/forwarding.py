@@ -191,17 +191,17 @@ class ControlGate:
             metadata=((FORWARDED, self._seat.node_id), (AUDITED, "1"), *on_behalf),
             timeout=context.time_remaining(),
         )
-        result: bytes | None = None
+        results: list[bytes | None] = []
 
         async def relay() -> None:
-            nonlocal result
             try:
                 if not method.streams_answer:
-                    result = await call_warnings.received(call)
+                    results.append(await call_warnings.received(call))
                     return
                 answers: AsyncIterator[bytes] = call
                 async for answer in answers:
                     await caller.send(answer)
+                results.append(None)
             except grpc.aio.AioRpcError as error:
                 raise self._meaning(method, error) from error
 
@@ -209,7 +209,9 @@ class ControlGate:
             await until_first_ends(relay(), self._until_lost(method, leader_id))
         finally:
             call.cancel()
-        return result
+        if not results:  # the channel was closed, which cancels its calls: this manager stops
+            raise self._leader_gone(method)
+        return results[0]
 
     async def _until_lost(self, method: Method, leader_id: str | None) -> None:
         """Raise once the leader is deposed and silent. A deposed leader that is still heard ends

@@ -142,6 +142,18 @@ async def test_a_write_under_way_is_not_repeated_when_the_lead_is_lost() -> None
         assert len(managers.stores["m2"].view.services) == 0
 
 
+async def test_a_follower_that_stops_does_not_report_a_forwarded_write_as_done() -> None:
+    async with two_managers() as managers, managers.channel("m2") as channel:
+        managers.quorum.proposing = asyncio.Event()
+        gate = managers.managers["m2"]._gate
+        async with asyncio.TaskGroup() as group:
+            group.create_task(_create_in_doubt(channel))
+            while not managers.stores["m1"].is_writing:
+                await asyncio.sleep(0.01)
+            await gate.close()
+        managers.quorum.proposing.set()
+
+
 async def _create_in_doubt(channel: grpc.aio.Channel) -> None:
     with pytest.raises(OutcomeUnknown), errors_from_the_wire():
         await control(channel).CreateService(CREATE)
