@@ -231,7 +231,7 @@ class Connection:
         raise AssertionError("delays() has no end")
 
     def _next_address(self, error: SwarmPyError) -> str:
-        """Return whom to call after an error: the leader that it names, or the next manager."""
+        """Return the address to try after an error: the leader that it names, or the next one."""
         local = self._address.startswith("unix:")
         if isinstance(error, NotLeader) and error.leader and not local:
             return error.leader

@@ -26,7 +26,7 @@ from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 
 
 def is_running(settings: Settings) -> bool:
-    """Return whether the daemon runs, whoever started it."""
+    """Return whether the daemon runs, however it was started."""
     return answers(settings.socket_path) or bootstrap.running_pid(settings.state_dir) is not None
 
 
