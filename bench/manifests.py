@@ -16,7 +16,7 @@ from pathlib import Path
 
 import yaml
 
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manifest.load import load_stack
 
 SERVICES = 1000

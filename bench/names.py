@@ -18,9 +18,9 @@ from pathlib import Path
 
 import dns.message
 
-from swarmpy.core.names.book import Book
+from swarmpy.core.dns.zone import Book
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.side_loop import SideLoop
+from swarmpy.daemon.roles.threads import SideLoop
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress

@@ -20,11 +20,11 @@ from pathlib import Path
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.store.store import Store
 from swarmpy.testing.builders import task

@@ -14,9 +14,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.interfaces import AppendFile
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.seams import AppendFile
+from swarmpy.raft.storage.disk import LocalDisk
 
 RECORD_BYTES = (300, 5_000, 66_000)
 """Written at once with 1, 16 and 256 proposals outstanding, about."""

@@ -27,7 +27,7 @@ import docker
 from bench.process_usage import rss_mb
 from swarmpy import Client
 from swarmpy.daemon.bootstrap import prepare_first
-from swarmpy.daemon.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyWish
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.specs_pb2 import ContainerSpec, ReplicatedMode, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import UpdateConfig

@@ -16,12 +16,12 @@ import time
 from collections.abc import Iterator
 from itertools import islice
 
-from swarmpy.core.actions import ACTIONS_AT_ONCE
-from swarmpy.core.schedule.node_tally import tally
-from swarmpy.core.schedule.place import place
+from swarmpy.core.model.actions import ACTIONS_AT_ONCE
+from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.scheduler.place import place
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
-from swarmpy.manager.loops.scheduler import Scheduler
+from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_PENDING, Platform
 from swarmpy.store.store import Store

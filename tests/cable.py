@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from typing import TypeAlias
 
-from swarmpy.core.overlay import mac_of
+from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.overlay.difference import VXLAN_PORT
 from swarmpy.dataplane.overlay.namespace import inside
 

@@ -18,7 +18,7 @@ from swarmpy.dataplane.overlay.namespace import DIRECTORY as NAMESPACES
 from swarmpy.dataplane.overlay.tunnel import Tunnel
 from swarmpy.dataplane.overlay.vxlan import VxlanOverlay
 from swarmpy.dataplane.overlay.wireguard import CARRIERS, Carrier
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 
 def ip(*argv: str) -> str:

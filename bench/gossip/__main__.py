@@ -16,7 +16,7 @@ from bench.gossip.endpoints import burst, one_update
 from bench.gossip.healing import healing, partition
 from bench.gossip.members import detection, false_deaths, idle, paused, slow_nodes
 from bench.gossip.report import MISSED, row, title
-from swarmpy.core.gossip.profile import DEFAULT, LAN
+from swarmpy.core.cluster.gossip_profile import DEFAULT, LAN
 
 PARTS = ("deaths", "false", "slow", "idle", "endpoints", "bursts", "healing")
 

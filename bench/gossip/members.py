@@ -8,7 +8,7 @@ from statistics import median
 
 from bench.gossip.observe import Observer, sent
 from bench.gossip.report import row
-from swarmpy.core.gossip.profile import DEFAULT, Profile
+from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 
 APART_S = 1.0

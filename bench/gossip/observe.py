@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from swarmpy.core.gossip.events import EndpointChanged, Event, MemberDead, MemberSuspected
+from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
 from swarmpy.testing.gossip_sim.machine import Machine
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 

@@ -24,10 +24,10 @@ from collections.abc import Sequence
 
 from bench.gossip.agents import RING, Cluster, OurAgent, SerfAgent
 from bench.gossip.report import MISSED, row, title
-from swarmpy.core.gossip.events import EndpointChanged, Event, MemberDead, MemberSuspected
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import DEFAULT
+from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.gossip.member import Member
+from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.wire import Wire
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from tests.gossip.ports import free_address

@@ -20,7 +20,7 @@ from bench.ingress.load import CASES, Case, Measured, measure
 from bench.ingress.ours import running
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, nginx, tasks
 from bench.ingress.tunnel import TUNNEL_PORT
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import (

@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 
 from bench.ingress.ours import running
 from bench.process_usage import rss_mb
-from swarmpy.core.http.matcher import Matcher
-from swarmpy.core.http.rule import rules_of
-from swarmpy.core.http.table import IngressTable, Tables
-from swarmpy.daemon.garbage import look_seldom
+from swarmpy.core.routes.matcher import Matcher
+from swarmpy.core.routes.rule import rules_of
+from swarmpy.core.routes.table import IngressTable, Tables
+from swarmpy.daemon.gc_tuning import look_seldom
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints

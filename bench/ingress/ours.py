@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from bench.process_usage import children
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.table import IngressTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port

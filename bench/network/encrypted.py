@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 from bench.network.path import Figure, bulk_gb_s, compare, round_trip_us, serving
 from swarmpy.dataplane.overlay.wireguard import CARRIERS
-from swarmpy.seams import Bridge
+from swarmpy.interfaces import Bridge
 from tests.dataplane.namespaces import Machine
 from tests.dataplane.wireguard.machines import End, two_machines
 

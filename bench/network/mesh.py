@@ -15,7 +15,7 @@ from pathlib import Path
 from bench.ingress.__main__ import compare
 from bench.ingress.load import CASES
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, program, tasks
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 

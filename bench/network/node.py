@@ -13,13 +13,13 @@ import time
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Network
 
-from swarmpy.agent.names import Names
-from swarmpy.agent.neighbourhood import Hearing
-from swarmpy.agent.overlays import CHECK_S, Overlays
-from swarmpy.agent.routes import Routes
-from swarmpy.core.names.answer import answer
+from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.gossip_sync import Hearing
+from swarmpy.agent.network.overlays import CHECK_S, Overlays
+from swarmpy.agent.network.routes import Routes
+from swarmpy.core.dns.answer import answer
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.garbage import look_seldom
+from swarmpy.daemon.gc_tuning import look_seldom
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.overlay.tunnel import Tunnel

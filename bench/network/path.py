@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from swarmpy.core.routing import RoutingTable, Virtual
+from swarmpy.core.network.routing import RoutingTable, Virtual
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import cycle
 
-from swarmpy.core.routing import Listener, Virtual
+from swarmpy.core.network.routing import Listener, Virtual
 from swarmpy.dataplane.nftables.kernel import Kernel
 from swarmpy.dataplane.nftables.wanted import Hop, Rules
 from tests.dataplane.namespaces import Machine

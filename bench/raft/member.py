@@ -19,7 +19,7 @@ from typing import Any
 import structlog
 
 from bench.raft.slices import VALUE_BYTES, slice_of
-from swarmpy.daemon.garbage import look_seldom
+from swarmpy.daemon.gc_tuning import look_seldom
 from swarmpy.errors import Unavailable
 from swarmpy.raft.settings import RaftSettings
 from tests.e2e.child import Answer, answer_parent

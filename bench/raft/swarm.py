@@ -11,7 +11,7 @@ from pathlib import Path
 
 from swarmpy import Client
 from swarmpy.daemon.bootstrap import prepare_first, prepare_joining
-from swarmpy.daemon.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyWish
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 

@@ -12,37 +12,32 @@ from pathlib import Path
 
 import structlog
 
-from swarmpy.agent.address_change import fail_tasks_on_old_address
-from swarmpy.agent.dependencies import HeldDependencies
 from swarmpy.agent.description import Description
 from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
-from swarmpy.agent.http_routes import HttpRoutes
-from swarmpy.agent.live_files import LiveFiles
-from swarmpy.agent.local_tasks import LocalTasks
-from swarmpy.agent.names import Names
-from swarmpy.agent.neighbourhood import Neighbourhood
-from swarmpy.agent.overlays import Overlays
-from swarmpy.agent.pull_reports import PullReports
+from swarmpy.agent.network.diagnostics import Trials
+from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.gossip_sync import Neighbourhood
+from swarmpy.agent.network.http_routes import HttpRoutes
+from swarmpy.agent.network.overlays import Overlays
+from swarmpy.agent.network.routes import Routes
+from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.reporter import Reporter
-from swarmpy.agent.routes import Routes
 from swarmpy.agent.session import Parts, Session
 from swarmpy.agent.session_state import SessionState
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.task_ports import TaskPortRoutes
-from swarmpy.agent.task_runner import Bench
-from swarmpy.agent.trials import Trials
+from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
+from swarmpy.agent.tasks.checkpoint import LocalTasks
+from swarmpy.agent.tasks.dependencies import HeldDependencies
+from swarmpy.agent.tasks.live_files import LiveFiles
+from swarmpy.agent.tasks.pull_reports import PullReports
+from swarmpy.agent.tasks.task_runner import Bench
+from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.volumes import Volumes
-from swarmpy.agent.worker import Worker
-from swarmpy.core.heard import itself
-from swarmpy.core.names.book import DOMAIN
+from swarmpy.core.dns.zone import DOMAIN
+from swarmpy.core.network.gossip_endpoints import itself
 from swarmpy.errors import NotLeader, SwarmPyError
-from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
-from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
-from swarmpy.pb.gossip_pb2 import GossipEndpoint
-from swarmpy.pb.objects_pb2 import ManagerStatus
-from swarmpy.pb.types_pb2 import NodeRole
-from swarmpy.seams import (
+from swarmpy.interfaces import (
     Asking,
     Clock,
     DataPlane,
@@ -55,6 +50,11 @@ from swarmpy.seams import (
     Transport,
     Ways,
 )
+from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
+from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.gossip_pb2 import GossipEndpoint
+from swarmpy.pb.objects_pb2 import ManagerStatus
+from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.security.sealed import Seal
 from swarmpy.task_group import TaskGroup
 

@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 import structlog
 
 from swarmpy import __version__
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
+from swarmpy.interfaces import Clock, Overlay, Runtime
 from swarmpy.pb.objects_pb2 import NodeDescription
-from swarmpy.seams import Clock, Overlay, Runtime
 
 log = structlog.get_logger()
 

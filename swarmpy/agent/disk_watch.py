@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import structlog
 
-from swarmpy.core.disk_pressure import disk_pressure
+from swarmpy.agent.disk_pressure import disk_pressure
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import DiskReport
-from swarmpy.seams import Clock, Runtime
 
 log = structlog.get_logger()
 

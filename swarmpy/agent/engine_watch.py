@@ -5,8 +5,8 @@ from __future__ import annotations
 import structlog
 
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import EngineReport
-from swarmpy.seams import Clock, Runtime
 
 log = structlog.get_logger()
 

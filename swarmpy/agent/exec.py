@@ -14,8 +14,8 @@ import structlog
 
 from swarmpy.agent.stream import Stream
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Runtime
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
-from swarmpy.seams import Runtime
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from swarmpy.core.container import Container
-from swarmpy.core.log_cursor import LogCursor
-from swarmpy.core.pod import SANDBOX
+from swarmpy.core.container.log_cursor import LogCursor
+from swarmpy.core.container.state import Container
+from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
-from swarmpy.seams import Clock, Runtime
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:

@@ -14,17 +14,17 @@ from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
 from swarmpy.agent.logs import Source, publish_logs
-from swarmpy.agent.overlays import Overlays
-from swarmpy.agent.probes import probe_all
+from swarmpy.agent.network.diagnostics import Trials
+from swarmpy.agent.network.overlays import Overlays
+from swarmpy.agent.network.probes import probe_all
+from swarmpy.agent.network.routes import Routes
 from swarmpy.agent.reporter import Reporter
-from swarmpy.agent.routes import Routes
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.trials import Trials
+from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.usage import measure
 from swarmpy.agent.volumes import Volumes
-from swarmpy.agent.worker import Worker
-from swarmpy.core.protocol_versions import (
+from swarmpy.core.cluster.protocol_versions import (
     DISPATCHER,
     SUPPORTED,
     from_wire,
@@ -32,6 +32,7 @@ from swarmpy.core.protocol_versions import (
     require_compatible,
 )
 from swarmpy.errors import NotLeader, SwarmPyError, TimedOut, Unavailable
+from swarmpy.interfaces import Clock, Neighbours, Runtime, Ways
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     CaUpdate,
@@ -44,7 +45,6 @@ from swarmpy.pb.dispatcher_pb2 import (
     ProbeRequest,
 )
 from swarmpy.pb.types_pb2 import NodeRole
-from swarmpy.seams import Clock, Neighbours, Runtime, Ways
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:

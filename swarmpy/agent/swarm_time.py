@@ -6,7 +6,7 @@ the same, so it adds what has passed on its own monotonic clock to what it was t
 
 from __future__ import annotations
 
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 
 class SwarmTime:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
-from swarmpy.seams import Clock, Runtime
 from swarmpy.task_group import TaskGroup
 
 AT_ONCE = 16

@@ -6,11 +6,11 @@ import asyncio
 
 import structlog
 
-from swarmpy.agent.dependencies import HeldDependencies
+from swarmpy.agent.tasks.dependencies import HeldDependencies
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.seams import Clock, Runtime
 
 log = structlog.get_logger()
 

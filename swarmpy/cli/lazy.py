@@ -8,16 +8,19 @@ from __future__ import annotations
 import importlib
 from collections.abc import Mapping
 from difflib import get_close_matches
+from importlib.util import find_spec
 from typing import Any, ClassVar
 
 import typer.main
 from typer.core import TyperGroup
 
+COMMAND_PACKAGES = ("swarmpy.cli.commands", "swarmpy.cli.local", "swarmpy.cli")
+
 
 class LazyGroup(TyperGroup):
     """Knows the names of all its commands, and imports a module for one."""
 
-    package: ClassVar[str]
+    packages: ClassVar[tuple[str, ...]] = COMMAND_PACKAGES
     about: ClassVar[Mapping[str, str]]
     """Name -> what it is for. Its module has that name, "-" as "_", and a typer app in `app`."""
 
@@ -44,7 +47,7 @@ class LazyGroup(TyperGroup):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.about:
             return None
-        return load(self.package, cmd_name)
+        return load(self.packages, cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands without importing them."""
@@ -52,9 +55,10 @@ class LazyGroup(TyperGroup):
             formatter.write_dl(list(self.about.items()))
 
 
-def load(package: str, name: str) -> Any:
+def load(packages: tuple[str, ...], name: str) -> Any:
     """Import a command's module; return the command."""
-    module = importlib.import_module(f"{package}.{name.replace('-', '_')}")
+    candidates = (f"{package}.{name.replace('-', '_')}" for package in packages)
+    module = importlib.import_module(next(filter(find_spec, candidates)))
     command = typer.main.get_command(module.app)
     command.name = name
     return command

@@ -77,7 +77,6 @@ DOCKERS = {
 class Nouns(LazyGroup):
     """The top of the command tree. kubectl's verbs are understood here, too."""
 
-    package = "swarmpy.cli"
     about = COMMANDS
     elsewhere = DOCKERS
 
@@ -89,7 +88,7 @@ class Nouns(LazyGroup):
             typer.echo(f"{cmd_name} is read as kubectl", err=True)
             return super().get_command(ctx, "kubectl")
         if cmd_name in VERBS and cmd_name not in COMMANDS:
-            return load(Verbs.package, cmd_name)
+            return load(Verbs.packages, cmd_name)
         return super().get_command(ctx, SHORT.get(cmd_name, cmd_name))
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -105,7 +104,7 @@ class Nouns(LazyGroup):
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):
                 raise
-            render = importlib.import_module("swarmpy.cli.render")
+            render = importlib.import_module("swarmpy.cli.output.render")
             render.fail(error.message, error.remedy)
             raise typer.Exit(error.exit_code) from error
         except KeyboardInterrupt:

@@ -1,4 +1,4 @@
-"""Writes docs/cli.md: `python -m swarmpy.cli.reference > docs/cli.md`."""
+"""Writes docs/reference/cli.md: `python -m swarmpy.cli.reference > docs/reference/cli.md`."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class DependencyCalls(Calls):
     ) -> Config:
         """Store a config: one file, or `entries`, which are its keys. Raises AlreadyExists.
 
-        A template is filled in for each task: see docs/configs-and-secrets.md.
+        A template is filled in for each task: see docs/guides/configs-and-secrets.md.
         """
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
@@ -107,7 +107,7 @@ class DependencyCalls(Calls):
     ) -> Secret:
         """Store a secret: one file, or `entries`, which are its keys. Its data never comes back.
 
-        A template is filled in for each task: see docs/configs-and-secrets.md.
+        A template is filled in for each task: see docs/guides/configs-and-secrets.md.
 
         Raises:
             AlreadyExists: there is one of this name.

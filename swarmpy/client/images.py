@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.client.services import ServiceCalls
-from swarmpy.core.image_pins import common_digests, resolvable_images
+from swarmpy.core.container.images import common_digests, resolvable_images
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from swarmpy.client.streams import Changes
-from swarmpy.core.slots import oldest_first
+from swarmpy.core.model.slots import oldest_first
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.tables import SCHEMAS
 

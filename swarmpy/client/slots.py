@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from swarmpy.core.mode import is_job
-from swarmpy.core.pod import crash_loop
-from swarmpy.core.present_run import is_of_this_version
-from swarmpy.core.restart import may_end
-from swarmpy.core.slots import SlotKey, key_of, oldest_first
-from swarmpy.core.task_life import (
+from swarmpy.core.model.events import task_name, why_ended
+from swarmpy.core.model.pod import crash_loop
+from swarmpy.core.model.present_run import is_of_this_version
+from swarmpy.core.model.service import is_job
+from swarmpy.core.model.slots import SlotKey, key_of, oldest_first
+from swarmpy.core.model.task import (
     has_completed,
     has_failed,
     is_live,
@@ -21,7 +21,7 @@ from swarmpy.core.task_life import (
     keeps_slot,
     wants_to_run,
 )
-from swarmpy.core.tell import task_name, why_ended
+from swarmpy.core.orchestrator.restart import may_end
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 

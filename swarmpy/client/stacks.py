@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.client.calls import Calls
-from swarmpy.core.stack_history import rollback_target
+from swarmpy.core.stack.history import rollback_target
 from swarmpy.errors import NotFound
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,

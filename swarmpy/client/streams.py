@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from swarmpy.client.calls import Calls
 from swarmpy.client.connection import PATIENCE_S, delays, may_pass
-from swarmpy.core.log_cursor import LogCursor
+from swarmpy.core.container.log_cursor import LogCursor
 from swarmpy.errors import DaemonUnreachable, NoLeader, NotFound, Unavailable
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (

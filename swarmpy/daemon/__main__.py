@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 
 from swarmpy.daemon.claim import claimed
-from swarmpy.daemon.garbage import look_seldom
+from swarmpy.daemon.gc_tuning import look_seldom
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 
 OPEN_FILES = 65_536
 SETTINGS_WRONG = 2

@@ -14,13 +14,13 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from swarmpy.daemon.conditions import Reason, condition
-from swarmpy.daemon.overlay import needs_overlays
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.settings import Settings, default_address, save
 from swarmpy.dataplane.overlay.lan import read_interface_networks
 from swarmpy.errors import InvalidInput
+from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.local_pb2 import NodeCondition
-from swarmpy.seams import Clock, Disk
 
 log = structlog.get_logger()
 

@@ -15,16 +15,16 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarmpy.core.validate import validate_cluster_settings
+from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles
-from swarmpy.daemon.farewell import Farewell
 from swarmpy.daemon.first import Founding
-from swarmpy.daemon.key_choice import NO_WISH, KeyWish, chosen
-from swarmpy.daemon.key_source import AnySource
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.key_choice import NO_WISH, KeyWish, chosen
+from swarmpy.daemon.keys.key_source import AnySource
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.leave_marker import Farewell
 from swarmpy.daemon.new_node import all_or_nothing, check_place, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
@@ -32,7 +32,7 @@ from swarmpy.daemon.supervise import log_file, pid_file
 from swarmpy.errors import SwarmPyError, TimedOut
 from swarmpy.ids import IdSource
 from swarmpy.pb.specs_pb2 import ClusterSpec
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import answers
 from swarmpy.rpc.join_client import join
 from swarmpy.security.certificates import Authority, new_key_and_csr

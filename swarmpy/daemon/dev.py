@@ -23,13 +23,13 @@ from pathlib import Path
 
 from swarmpy.client.client import Client
 from swarmpy.daemon.bootstrap import prepare_first, prepare_joining
-from swarmpy.daemon.key_choice import KeyWish
+from swarmpy.daemon.keys.key_choice import KeyWish
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, TimedOut, Unhealthy
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_READY
-from swarmpy.runtime.detect import docker_answers
+from swarmpy.runtime.docker.detect import docker_answers
 
 NODES_MAX = 20
 HTTP_PORT, HTTPS_PORT = 8000, 8443

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from swarmpy.daemon.settings import Settings
-from swarmpy.runtime.detect import engine_version
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.runtime.process import ProcessRuntime
-from swarmpy.seams import Clock, NameServer
+from swarmpy.interfaces import Clock, NameServer
+from swarmpy.runtime.docker.detect import engine_version
+from swarmpy.runtime.docker.runtime import DockerRuntime
+from swarmpy.runtime.process.runtime import ProcessRuntime
 
 
 def check_engine(settings: Settings) -> None:

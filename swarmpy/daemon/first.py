@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarmpy.interfaces import Disk
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import ClusterSpec
-from swarmpy.seams import Disk
 from swarmpy.security.certificates import Authority
 from swarmpy.security.sealed import Seal
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import structlog
 
 from swarmpy.daemon.settings import CLUSTER_PORT
+from swarmpy.interfaces import Disk, GossipPicture
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
 from swarmpy.rpc.address import join_address
-from swarmpy.seams import Disk, GossipPicture
 
 JOINED_THROUGH = ""
 """Stands for the node id of the manager that this node joined through, which it is not told."""

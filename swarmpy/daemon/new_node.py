@@ -9,16 +9,16 @@ import socket
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from swarmpy.daemon.data_key_file import KeyFiles
-from swarmpy.daemon.data_plane import choose
 from swarmpy.daemon.engine import check_engine
-from swarmpy.daemon.key_source import AnySource
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.key_source import AnySource
+from swarmpy.daemon.roles.data_plane import choose
 from swarmpy.daemon.settings import Settings, is_member
 from swarmpy.daemon.state_volumes import holds_only_volumes, remove_state
 from swarmpy.errors import StorageFull, WrongState
+from swarmpy.interfaces import Disk
 from swarmpy.observe.port_holder import port_holder
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.seams import Disk
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import Seal

@@ -13,31 +13,31 @@ import structlog
 from swarmpy.agent.agent import Agent
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles, RaftKeys, opener
-from swarmpy.daemon.data_plane import open_data_plane
+from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.engine import make_runtime
-from swarmpy.daemon.gossip_part import GossipPart
-from swarmpy.daemon.ingress import make_ingress
+from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, opener
+from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.local_service import NotLocked, serve_lock
-from swarmpy.daemon.locked_part import LockedPart
-from swarmpy.daemon.metrics_port import serve_metrics
-from swarmpy.daemon.names_thread import NamesThread
-from swarmpy.daemon.overlay import make_overlay
-from swarmpy.daemon.refusal import refuse_control
-from swarmpy.daemon.renewal import Renewal
+from swarmpy.daemon.roles.backends import make_overlay
+from swarmpy.daemon.roles.data_plane import open_data_plane
+from swarmpy.daemon.roles.gossip import GossipPart
+from swarmpy.daemon.roles.ingress import make_ingress
+from swarmpy.daemon.roles.local_service import NotLocked, serve_lock
+from swarmpy.daemon.roles.locked import LockedPart
+from swarmpy.daemon.roles.metrics_port import serve_metrics
+from swarmpy.daemon.roles.names_thread import NamesThread
+from swarmpy.daemon.roles.refusal import refuse_control
+from swarmpy.daemon.roles.worker import WorkerPart
 from swarmpy.daemon.settings import Settings
-from swarmpy.daemon.status import NodeStatus
-from swarmpy.daemon.worker_part import WorkerPart
 from swarmpy.dataplane.asking import ContainersAsking
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
-from swarmpy.rpc.ways import MachineWays
+from swarmpy.rpc.path_probe import MachineWays
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import Seal
 from swarmpy.task_group import TaskGroup
@@ -291,7 +291,7 @@ class Node:
 
     async def _manage(self, node_key: bytes, seal: Seal, gossip: GossipPart) -> None:
         """Be a manager until cancelled, as soon as the keys are open."""
-        from swarmpy.daemon.manager_part import ManagerPart  # noqa: PLC0415  workers do without
+        from swarmpy.daemon.roles.manager import ManagerPart  # noqa: PLC0415  workers do without
 
         keys = await self._open_raft(node_key)
         await self._wait_for_listen_address()

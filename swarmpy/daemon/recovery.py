@@ -14,11 +14,11 @@ from collections.abc import Iterator, Sequence
 
 from swarmpy.daemon import bootstrap, systemd
 from swarmpy.daemon.claim import claimed
-from swarmpy.daemon.data_key_file import Ask, KeyFiles
+from swarmpy.daemon.keys.data_key_file import Ask, KeyFiles
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import InvalidInput, StorageFull, WrongState
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc import join_client
 from swarmpy.rpc.address import join_address, split_address
 from swarmpy.rpc.grpc_transport import answers

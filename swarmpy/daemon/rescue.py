@@ -13,14 +13,14 @@ import random
 from collections.abc import Iterable
 from dataclasses import replace
 
-from swarmpy.core.ca_rotation import trusted_roots
+from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.daemon.addresses import with_local_addresses
-from swarmpy.daemon.at_rest import ManagerAtRest, new_store
 from swarmpy.daemon.bootstrap import Prepared
 from swarmpy.daemon.claim import claimed
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles
-from swarmpy.daemon.key_choice import NO_WISH, KeyWish, chosen
+from swarmpy.daemon.keys.at_rest import ManagerAtRest, new_store
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.key_choice import NO_WISH, KeyWish, chosen
 from swarmpy.daemon.new_node import all_or_nothing, check_place, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import WrongState
@@ -34,14 +34,14 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_STATE_UNKNOWN,
 )
-from swarmpy.raft.commands import Voter
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.raft.offline import Offline
-from swarmpy.raft.sealing import Sealing
-from swarmpy.raft.snapshot_file import Snapshot
+from swarmpy.raft.storage.commands import Voter
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.offline import Offline
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.security.certificates import Authority
-from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
+from swarmpy.store.transaction import Editor
 
 
 def go_on_alone(manager: ManagerAtRest) -> list[str]:

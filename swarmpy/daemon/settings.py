@@ -11,13 +11,13 @@ from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
 
 from swarmpy.client.address import API_PORT, default_socket
-from swarmpy.core.http.ranges import Ranges
-from swarmpy.core.names.book import DOMAIN
-from swarmpy.core.validate_faults import NAME
-from swarmpy.core.validate_task import GENERIC_MAX
+from swarmpy.core.dns.zone import DOMAIN
+from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.validation.errors import NAME
+from swarmpy.core.validation.validate_task import GENERIC_MAX
 from swarmpy.errors import InvalidInput, StorageCorrupt, WrongState
+from swarmpy.interfaces import Disk
 from swarmpy.rpc.address import SOCKET_PATH_MAX_BYTES, join_address
-from swarmpy.seams import Disk
 
 CLUSTER_PORT = 2377
 """Raft and joining, over TLS."""
@@ -79,7 +79,7 @@ class Settings:
     published_address: str = ""
     """Where published ports and HTTP answer; empty is `listen_address`."""
     data_plane: str = "auto"
-    """What carries service traffic: see daemon/data_plane.py for what auto takes."""
+    """What carries service traffic: see daemon/roles/data_plane.py for what auto takes."""
     ipvs_scheduler: str = "wrr"
     """Which task gets a connection where IPVS carries it."""
     http_port: int = 80

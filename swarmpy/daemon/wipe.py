@@ -9,17 +9,17 @@ import asyncio
 import sys
 from pathlib import Path
 
-from swarmpy.agent.local_tasks import LocalTasks
-from swarmpy.agent.stopping import by_task, stop_task
+from swarmpy.agent.tasks.checkpoint import LocalTasks
+from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_plane import remove_rules
 from swarmpy.daemon.engine import make_runtime
-from swarmpy.daemon.overlay import make_overlay
+from swarmpy.daemon.roles.backends import make_overlay
+from swarmpy.daemon.roles.data_plane import remove_rules
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Runtime
 from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.seams import Runtime
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.security.node_key import find_seal
 

@@ -11,10 +11,10 @@ import dns.message
 import dns.rcode
 import dns.rdatatype
 
-from swarmpy.core.links import NO_ANSWER, REFUSED
+from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import NotFound, Unavailable
-from swarmpy.seams import Place
+from swarmpy.interfaces import Place
 
 PATIENCE_S: Final = 2.0
 AGAIN_S: Final = 1.0

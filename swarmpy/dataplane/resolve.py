@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 
 import structlog
 
-from swarmpy.core.changes import Derived, patched
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.model.diff import Derived, patched
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
 log = structlog.get_logger()
 

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.changes import changed_keys
-from swarmpy.core.routing import Endpoint, Listener
+from swarmpy.core.model.diff import changed_keys
+from swarmpy.core.network.routing import Endpoint, Listener
 
 Ports: TypeAlias = Mapping[Listener, tuple[Endpoint, ...]]
 

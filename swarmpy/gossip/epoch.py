@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from swarmpy.seams import Clock, Disk
+from swarmpy.interfaces import Clock, Disk
 
 
 class EpochFile:

@@ -16,11 +16,11 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from swarmpy.core.gossip import fingerprint
-from swarmpy.core.gossip.events import Event
-from swarmpy.core.gossip.gossip import Gossip
 from swarmpy.gossip.listener import Listener
 from swarmpy.gossip.streams import Ending, Streams
+from swarmpy.gossip.swim import fingerprint
+from swarmpy.gossip.swim.events import Event
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.udp import UdpSocket
 from swarmpy.gossip.wire import Refusal, Wire
 from swarmpy.pb.gossip_pb2 import GossipFrame, GossipMember, GossipPacket, GossipPing

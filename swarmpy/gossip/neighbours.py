@@ -15,13 +15,14 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.gossip.profile import check_profile
+from swarmpy.core.cluster.gossip_profile import check_profile
 from swarmpy.errors import InvalidInput, NotFound, Unavailable, WrongState
 from swarmpy.gossip.child import Child, child
 from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.seen import NOTHING, Seen
 from swarmpy.gossip.wanted import JOIN_MAX, Wanted
 from swarmpy.gossip.wire import check
+from swarmpy.interfaces import Clock, GossipPicture, ProbeResult
 from swarmpy.pb.gossip_local_pb2 import (
     GossipDescription,
     GossipLeave,
@@ -33,7 +34,6 @@ from swarmpy.pb.gossip_local_pb2 import (
 )
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from swarmpy.pb.types_pb2 import GossipKeyRing
-from swarmpy.seams import Clock, GossipPicture, ProbeResult
 from swarmpy.security.tls_context import Papers
 
 log = structlog.get_logger()

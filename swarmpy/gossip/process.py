@@ -12,13 +12,13 @@ import socket
 from collections.abc import Callable
 from typing import Final, assert_never
 
-from swarmpy.core.gossip.events import Event
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import PROFILES
+from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.errors import SwarmPyError
 from swarmpy.gossip import pipe
 from swarmpy.gossip.member import Member
 from swarmpy.gossip.report import Report
+from swarmpy.gossip.swim.events import Event
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.wire import Wire
 from swarmpy.pb.gossip_local_pb2 import (
     GossipChanges,

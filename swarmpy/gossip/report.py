@@ -10,7 +10,7 @@ import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 
-from swarmpy.core.gossip.events import (
+from swarmpy.gossip.swim.events import (
     EndpointChanged,
     EndpointGone,
     EndpointHidden,
@@ -23,7 +23,7 @@ from swarmpy.core.gossip.events import (
     MemberLeft,
     MemberSuspected,
 )
-from swarmpy.core.gossip.gossip import Gossip
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_local_pb2 import (
     GossipChanges,
     GossipEndpointKey,

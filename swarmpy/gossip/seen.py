@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from dataclasses import dataclass, field
 
+from swarmpy.interfaces import GossipPicture, Neighbour
 from swarmpy.pb.gossip_local_pb2 import GossipChanges, GossipPulse, GossipReport, GossipSighting
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
@@ -13,7 +14,6 @@ from swarmpy.pb.gossip_pb2 import (
     GossipMember,
     GossipState,
 )
-from swarmpy.seams import GossipPicture, Neighbour
 
 ALIVE = frozenset({GOSSIP_STATE_ALIVE, GOSSIP_STATE_SUSPECT})
 

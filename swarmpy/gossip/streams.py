@@ -22,7 +22,7 @@ from contextlib import asynccontextmanager
 from enum import Enum, auto
 from typing import Any, Final, TypeAlias
 
-from swarmpy.core.protocol_versions import GOSSIP, SUPPORTED, alpn_names
+from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED, alpn_names
 from swarmpy.errors import InvalidInput, PermissionDenied, Unavailable
 from swarmpy.gossip.udp import sockaddr
 from swarmpy.pb.gossip_pb2 import GossipFrame

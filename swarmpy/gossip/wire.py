@@ -27,8 +27,8 @@ from typing import Final, TypeAlias, TypeVar
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from swarmpy.core.protocol_versions import GOSSIP, SUPPORTED
-from swarmpy.core.replay import ReplayWindow
+from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED
+from swarmpy.core.network.replay import ReplayWindow
 from swarmpy.errors import InvalidInput
 from swarmpy.gossip.rate import A_PEER, STRANGERS, Bucket, Rate
 from swarmpy.pb.types_pb2 import GossipKeyRing

@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import Upstream
 from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.http_get import http_get
-from swarmpy.seams import Clock
 from swarmpy.task_group import TaskGroup
 
 EVERY_S: Final = 5.0

@@ -10,13 +10,13 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.http.sums import sum_of
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.stats import sum_of
+from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.health import Checks
 from swarmpy.ingress.ports import Port, opened, why_closed
-from swarmpy.ingress.post import Post
+from swarmpy.ingress.supervisor import Post
+from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import IngressReport
-from swarmpy.seams import Clock
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()

@@ -16,9 +16,9 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from swarmpy.core.http.served import DURATIONS_S
+from swarmpy.core.routes.served import DURATIONS_S
+from swarmpy.interfaces import Ingress
 from swarmpy.pb.http_pb2 import IngressReport
-from swarmpy.seams import Ingress
 
 TIMEOUT_S: Final = 5.0
 _BOUNDS: Final = (*(f"{bound:g}" for bound in DURATIONS_S), "+Inf")

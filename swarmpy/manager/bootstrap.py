@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.allocate.subnets import DEFAULT_POOLS
-from swarmpy.core.cluster_settings import take_over
-from swarmpy.core.gossip_keys import first_ring
+from swarmpy.core.allocator.subnets import DEFAULT_POOLS
+from swarmpy.core.cluster.keyring import first_ring
+from swarmpy.core.cluster.settings import take_over
 from swarmpy.errors import WrongState
-from swarmpy.manager.enroll import CERTIFICATE_TTL_S
-from swarmpy.manager.seat import HEARTBEAT_S
+from swarmpy.manager.auth.join import CERTIFICATE_TTL_S
+from swarmpy.manager.context import HEARTBEAT_S
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.objects_pb2 import Cluster, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import ClusterSpec, NodeSpec

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from swarmpy.core.tell import Tell
-from swarmpy.manager.perform import perform
-from swarmpy.manager.seat import Seat
+from swarmpy.core.model.events import Tell
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_NORMAL, EVENT_LEVEL_WARNING, Event, Node
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 
 def tell_of_node(

@@ -19,26 +19,26 @@ from typing import Any
 
 import grpc
 
-from swarmpy.core.audit import ADMINISTRATOR
+from swarmpy.core.auth.audit import ADMINISTRATOR
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
-from swarmpy.manager.authorization.admission import ACTOR
-from swarmpy.manager.credential_check import (
+from swarmpy.interfaces import Transport
+from swarmpy.manager.auth.admission import ACTOR
+from swarmpy.manager.auth.credential_check import (
     FOR_CREDENTIAL,
     certificate_of,
     require_valid,
     while_valid,
 )
-from swarmpy.manager.leash import until_first_ends
-from swarmpy.manager.permission import require_control
-from swarmpy.manager.rights import Subject, let_in
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Behaviour, Caller, Context, Ground, Method, Send, answer_on
-from swarmpy.manager.upgraded import require_upgraded
+from swarmpy.manager.auth.permission import require_control
+from swarmpy.manager.auth.rights import Subject, let_in
+from swarmpy.manager.cancel_scope import until_first_ends
+from swarmpy.manager.context import Seat
+from swarmpy.manager.server import Behaviour, Caller, Context, Ground, Method, Send, answer_on
+from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
 from swarmpy.rpc.errors_on_the_wire import error_of, leaves_outcome_open
 from swarmpy.rpc.peer import Peer
-from swarmpy.seams import Transport
 
 FORWARDED = "swarmpy-forwarded-by"
 FOR_ACCOUNT = "swarmpy-for-account"

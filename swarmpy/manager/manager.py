@@ -17,19 +17,20 @@ import structlog
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock, Consensus, ImageResolver, Neighbours, Transport
 from swarmpy.manager.api.audit import LocalAudit
 from swarmpy.manager.api.nouns import control_parts
-from swarmpy.manager.audit import audited, denials_recorded
+from swarmpy.manager.auth.audit import audited, denials_recorded
+from swarmpy.manager.auth.join_server import AtHome, JoinServer, here
+from swarmpy.manager.auth.permission import require_manager
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.dispatcher.agents import Agents
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import Streams
 from swarmpy.manager.forwarding import ControlGate
-from swarmpy.manager.join_server import AtHome, JoinServer, here
-from swarmpy.manager.lead import LOOPS, Lead
-from swarmpy.manager.loop import ControlLoop
-from swarmpy.manager.permission import require_manager
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import (
+from swarmpy.manager.leader import LOOPS, Lead
+from swarmpy.manager.server import (
     Behaviour,
     Caller,
     Context,
@@ -44,7 +45,6 @@ from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.rpc.peer import Peer, peer_of
-from swarmpy.seams import Clock, Consensus, ImageResolver, Neighbours, Transport
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.gossip_keys import distrusted
+from swarmpy.core.cluster.keyring import distrusted
 from swarmpy.pb.objects_pb2 import Cluster
 
 REMOVED_MAX: Final = 128

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from swarmpy.store.editor import Editor
 from swarmpy.store.places import Places
 from swarmpy.store.store import Store
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import NotedView
 
 T = TypeVar("T")

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.image_build import ImageBuild, wanted
+from swarmpy.core.container.image_build import ImageBuild, wanted
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import read_stack

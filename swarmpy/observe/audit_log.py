@@ -18,7 +18,7 @@ from typing import Final
 import structlog
 from google.protobuf import json_format
 
-from swarmpy.core.audit import limit_of, matches, merge
+from swarmpy.core.auth.audit import limit_of, matches, merge
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntries, AuditEntry, AuditQuery
 
 log = structlog.get_logger()

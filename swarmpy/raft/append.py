@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from swarmpy.raft.commands import Entry
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.storage.commands import Entry
+from swarmpy.raft.storage.log import RaftLog
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.storage.log import RaftLog
 
 
 def quorum_index(members: Collection[str], durable: Mapping[str, int]) -> int:

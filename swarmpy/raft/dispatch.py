@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftReadReply
-from swarmpy.raft.adapter import Core, Role
 from swarmpy.raft.elections import Elections
 from swarmpy.raft.follower import Follower
-from swarmpy.raft.frames import Heard
+from swarmpy.raft.pysyncobj_adapter import Core, Role
 from swarmpy.raft.reads import Reads
 from swarmpy.raft.replication import Replication, Send
+from swarmpy.raft.transport.frames import Heard
 
 FROM_LEADER = frozenset({"append", "snapshot_chunk", "read_probe"})
 ANSWERS = frozenset(

@@ -24,12 +24,12 @@ from swarmpy.pb.raft_pb2 import (
     RaftVoteReply,
     RaftVoteRequest,
 )
-from swarmpy.raft.adapter import Core, Role
 from swarmpy.raft.commit import quorum_size
-from swarmpy.raft.full_disk import FullDisk
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.pysyncobj_adapter import Core, Role
 from swarmpy.raft.replication import Send
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage.full_disk import FullDisk
+from swarmpy.raft.storage.log import RaftLog
 
 NEVER = float("inf")
 AT_ONCE = float("-inf")

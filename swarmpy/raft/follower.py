@@ -13,11 +13,11 @@ from swarmpy.pb.raft_pb2 import (
     RaftSnapshotChunk,
     RaftSnapshotReply,
 )
-from swarmpy.raft.adapter import Core
 from swarmpy.raft.append import Append, where_to_go_on, without_truncation
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.pysyncobj_adapter import Core
 from swarmpy.raft.replication import Send
-from swarmpy.raft.snapshot_file import Snapshot
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.transfer import Incoming
 
 log = structlog.get_logger()

@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator
 
-from swarmpy.seams import Leadership
+from swarmpy.interfaces import Leadership
 
 REMEMBERED = 64
 """Changes that a slow watcher may be behind; it misses the oldest of more, never the newest."""

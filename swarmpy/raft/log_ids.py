@@ -12,9 +12,9 @@ from dataclasses import replace
 import structlog
 
 from swarmpy.pb.raft_pb2 import RaftFrame
-from swarmpy.raft.commands import Members
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.replication import Send
+from swarmpy.raft.storage.commands import Members
+from swarmpy.raft.storage.log import RaftLog
 
 log = structlog.get_logger()
 

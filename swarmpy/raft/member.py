@@ -17,27 +17,27 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.errors import NotLeader
-from swarmpy.raft.adapter import Core, Role
-from swarmpy.raft.commands import TRANSACTION, Entry
+from swarmpy.interfaces import Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.commit import commit_up_to
 from swarmpy.raft.dispatch import Dispatch
 from swarmpy.raft.elections import Elections
 from swarmpy.raft.follower import Follower
-from swarmpy.raft.frames import parse
-from swarmpy.raft.full_disk import FullDisk
 from swarmpy.raft.leadership import LeadershipWatch
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.log_ids import LogIds
 from swarmpy.raft.proposals import Proposals
+from swarmpy.raft.pysyncobj_adapter import Core, Role
 from swarmpy.raft.reachable import Reachable
 from swarmpy.raft.reads import Reads
 from swarmpy.raft.replication import Replication
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.commands import TRANSACTION, Entry
+from swarmpy.raft.storage.full_disk import FullDisk
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.raft.transfer import Incoming
+from swarmpy.raft.transport.frames import parse
 from swarmpy.raft.voters import Voters
-from swarmpy.seams import Leadership, PeerNetwork, StateMachine
 
 log = structlog.get_logger()
 

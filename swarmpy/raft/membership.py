@@ -15,11 +15,11 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from swarmpy.errors import NotLeader, StorageFull, TimedOut, Unavailable, WrongState
-from swarmpy.raft.adapter import Role
-from swarmpy.raft.commands import Members, Voter, membership
+from swarmpy.interfaces import Clock
 from swarmpy.raft.member import Member
+from swarmpy.raft.pysyncobj_adapter import Role
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.seams import Clock
+from swarmpy.raft.storage.commands import Members, Voter, membership
 
 NEARLY = 64
 """Entries that a newcomer may lack when it becomes a voter. Raised: the first commits with it

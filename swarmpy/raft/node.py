@@ -14,25 +14,25 @@ from pathlib import Path
 import structlog
 
 from swarmpy.errors import InvalidInput, NotLeader, StorageCorrupt, SwarmPyError
-from swarmpy.raft.adapter import Role
-from swarmpy.raft.commands import addresses_of, transaction
+from swarmpy.interfaces import Clock, Disk, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.failures import Failures
-from swarmpy.raft.full_disk import FullDisk
-from swarmpy.raft.group_commit import GroupCommit
-from swarmpy.raft.handover import Handover
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.leadership_transfer import Handover
 from swarmpy.raft.member import Member
 from swarmpy.raft.membership import Membership
-from swarmpy.raft.recovery import bootstrap as begin_log
-from swarmpy.raft.recovery import recover
-from swarmpy.raft.sealing import Sealing
-from swarmpy.raft.segments import Segments
+from swarmpy.raft.pysyncobj_adapter import Role
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshot_writer import SnapshotWriter
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.commands import addresses_of, transaction
+from swarmpy.raft.storage.full_disk import FullDisk
+from swarmpy.raft.storage.group_commit import GroupCommit
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.recovery import bootstrap as begin_log
+from swarmpy.raft.storage.recovery import recover
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.segments import Segments
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshot_writer import SnapshotWriter
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.raft.turns import Turns
-from swarmpy.seams import Clock, Disk, Leadership, PeerNetwork, StateMachine
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()

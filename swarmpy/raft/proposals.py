@@ -13,10 +13,10 @@ from collections import deque
 from typing import TypeAlias
 
 from swarmpy.errors import NotLeader, OutcomeUnknown
-from swarmpy.raft.commands import numbered
-from swarmpy.raft.full_disk import FullDisk, is_out_of_space
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage.commands import numbered
+from swarmpy.raft.storage.full_disk import FullDisk, is_out_of_space
+from swarmpy.raft.storage.log import RaftLog
 
 _Proposal: TypeAlias = tuple[bytes, asyncio.Future[int]]
 """A command, and who waits until it is applied."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.raft.frames import ping
 from swarmpy.raft.replication import Send
+from swarmpy.raft.transport.frames import ping
 
 PINGS_PER_TIMEOUT = 3
 """Pings in the time after which a silent peer counts as lost. Raised: fewer false alarms on a

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 
 from swarmpy.errors import NotLeader
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftReadProbe, RaftReadReply
-from swarmpy.raft.adapter import Core
-from swarmpy.raft.commands import Members
 from swarmpy.raft.commit import quorum_index
+from swarmpy.raft.pysyncobj_adapter import Core
 from swarmpy.raft.replication import Send
+from swarmpy.raft.storage.commands import Members
 
 
 @dataclass(slots=True)

@@ -9,12 +9,12 @@ import structlog
 from swarmpy.pb.raft_pb2 import RaftAppendReply, RaftFrame, RaftSnapshotReply, RaftTimeoutNow
 from swarmpy.raft.append import Append
 from swarmpy.raft.commit import quorum_size
-from swarmpy.raft.frames import encode_append
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.progress import Progress
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.raft.transfer import Outgoing
+from swarmpy.raft.transport.frames import encode_append
 
 log = structlog.get_logger()
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Protocol
 
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.storage.log import RaftLog
 
 _inet_ntop = socket.inet_ntop
 from pysyncobj.node import Node  # noqa: E402

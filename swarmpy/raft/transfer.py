@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from swarmpy.pb.raft_pb2 import RaftSnapshotChunk, RaftSnapshotHeader
-from swarmpy.raft.snapshot_file import Snapshot, StoredSnapshot, crc_of
+from swarmpy.raft.storage.snapshot_file import Snapshot, StoredSnapshot, crc_of
 
 
 @dataclass(slots=True)

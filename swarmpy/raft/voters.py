@@ -10,11 +10,11 @@ from collections.abc import Mapping
 
 import structlog
 
-from swarmpy.raft.adapter import Core, Role
-from swarmpy.raft.commands import Members, addresses_of
-from swarmpy.raft.log import RaftLog
+from swarmpy.interfaces import PeerNetwork
+from swarmpy.raft.pysyncobj_adapter import Core, Role
 from swarmpy.raft.replication import Replication
-from swarmpy.seams import PeerNetwork
+from swarmpy.raft.storage.commands import Members, addresses_of
+from swarmpy.raft.storage.log import RaftLog
 
 log = structlog.get_logger()
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from cryptography import x509
 
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import (
     InvalidInput,
     PermissionDenied,

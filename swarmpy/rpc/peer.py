@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import grpc
 from cryptography import x509
 
-from swarmpy.core.credentials import credential_id
+from swarmpy.core.auth.credentials import credential_id
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 
-from swarmpy.seams import DiskSpace
+from swarmpy.interfaces import DiskSpace
 
 
 def disk_space(path: str) -> DiskSpace:

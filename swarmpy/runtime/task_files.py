@@ -23,10 +23,10 @@ from pathlib import Path
 
 import psutil
 
-from swarmpy.core.shown_files import ShownFile, shown_files
+from swarmpy.core.container.projected_files import ShownFile, shown_files
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.seams import Dependencies
 
 DATA = "..data"
 MEMORY = frozenset({"tmpfs", "ramfs"})

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 
 from swarmpy.errors import PermissionDenied, StorageCorrupt
+from swarmpy.interfaces import Disk
 from swarmpy.pb.keys_pb2 import (
     WRAPPED_UNDER_NODE_KEY,
     WRAPPED_UNDER_UNLOCK_KEY,
@@ -21,7 +22,6 @@ from swarmpy.pb.keys_pb2 import (
     WrappedKey,
     WrappedUnder,
 )
-from swarmpy.seams import Disk
 from swarmpy.security.data_keys import KEY_BYTES, DataKeys
 from swarmpy.security.passphrase import ACCEPTED_LOG_N, FORMAT_1_LOG_N
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from swarmpy.errors import InvalidInput, StorageCorrupt
+from swarmpy.interfaces import Disk
 from swarmpy.pb.types_pb2 import NodeRole
-from swarmpy.seams import Disk
 from swarmpy.security.certificates import read_certificate, subject_of
 from swarmpy.security.identity_file import IdentityParts, sealed_block, split
 from swarmpy.security.keys import read_key
@@ -19,7 +19,7 @@ from swarmpy.security.trust import is_issued_by
 IDENTITY_FILE: Final = "node.pem"
 ADMIN_REMEDY: Final = (
     "use the credential of an account with the role cluster-admin; on a manager: "
-    "swarmpy kubectl create token ACCOUNT > admin.pem (see docs/keys.md)"
+    "swarmpy kubectl create token ACCOUNT > admin.pem (see docs/operations/encryption.md)"
 )
 
 

@@ -13,13 +13,13 @@ from contextlib import asynccontextmanager, contextmanager
 
 from swarmpy.errors import Conflict
 from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock, Propose
 from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot, Transaction
-from swarmpy.seams import Clock, Propose
 from swarmpy.store.apply import perform, runs_of
-from swarmpy.store.editor import Editor
 from swarmpy.store.guard import WriteGuard
 from swarmpy.store.snapshot import snapshot_of
 from swarmpy.store.tables import SCHEMAS, rows_in
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 from swarmpy.store.watch import LIMIT, Commit, Watch
 

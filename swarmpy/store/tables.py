@@ -8,10 +8,10 @@ from typing import Any, TypeAlias
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from swarmpy.core.file_versions import family_of
-from swarmpy.core.http.trouble import asked_of
-from swarmpy.core.labels import first_label, label_texts
-from swarmpy.core.references import files_of
+from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.labels import first_label, label_texts
+from swarmpy.core.model.references import files_of
+from swarmpy.core.routes.status import asked_of
 from swarmpy.pb.objects_pb2 import (
     Account,
     Certificate,

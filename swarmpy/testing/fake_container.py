@@ -31,8 +31,8 @@ import contextlib
 import math
 from dataclasses import dataclass, field
 
-from swarmpy.core.container import Container, Exit
-from swarmpy.core.step import grace_of
+from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.step import grace_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task

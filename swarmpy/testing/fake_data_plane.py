@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from swarmpy.core.protocol import TCP
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.model.protocol import TCP
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
 
 class FakeDataPlane:

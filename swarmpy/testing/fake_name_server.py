@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from swarmpy.core.names.book import Book
+from swarmpy.core.dns.zone import Book
 
 
 class FakeNameServer:

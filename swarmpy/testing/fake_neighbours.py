@@ -7,8 +7,9 @@ import hashlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.gossip.statement import restated
 from swarmpy.errors import NotFound
+from swarmpy.gossip.swim.statement import restated
+from swarmpy.interfaces import Clock, GossipPicture, Neighbour, ProbeResult
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
@@ -20,7 +21,6 @@ from swarmpy.pb.gossip_pb2 import (
     GossipVersion,
 )
 from swarmpy.pb.types_pb2 import GossipKeyRing
-from swarmpy.seams import Clock, GossipPicture, Neighbour, ProbeResult
 
 PICTURE_EVERY_S = 0.1
 

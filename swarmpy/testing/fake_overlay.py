@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from swarmpy.core.overlay import OverlayNetwork
-from swarmpy.core.task_ports import TaskPorts
+from swarmpy.core.network.overlay import OverlayNetwork
+from swarmpy.core.network.task_ports import TaskPorts
+from swarmpy.interfaces import Bridge
 from swarmpy.pb.objects_pb2 import NodeSubnet
-from swarmpy.seams import Bridge
 
 MTU_BYTES = 1450
 PUBLIC_KEY = bytes(range(32))

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
-from swarmpy.core.container import Container, Exit
-from swarmpy.core.mount_conflicts import MountConflict, conflicting_source
-from swarmpy.core.pod import is_pod
+from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
+from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.model.pod import is_pod
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
+from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.types_pb2 import Platform, Resources
-from swarmpy.seams import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.testing.fake_container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from swarmpy.testing.fake_exec import run_fake
 from swarmpy.testing.fake_ports import FakePorts

@@ -19,7 +19,7 @@ import random
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarmpy.seams import AppendFile, Clock
+from swarmpy.interfaces import AppendFile, Clock
 
 SECTOR_BYTES = 512
 """What a disk writes whole or not at all."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from swarmpy.core.gossip_keys import KEY_BYTES, first_ring
+from swarmpy.core.cluster.keyring import KEY_BYTES, first_ring
 from swarmpy.manager.bootstrap import DEFAULT_SPEC
 from swarmpy.pb.objects_pb2 import Cluster, ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec

@@ -10,10 +10,10 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
-from swarmpy.core.devices import ALL
-from swarmpy.core.pod import all_containers
-from swarmpy.core.requests import reservations_of
-from swarmpy.core.task_life import has_node, is_ended
+from swarmpy.core.container.devices import ALL
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.requests import reservations_of
+from swarmpy.core.model.task import has_node, is_ended
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,

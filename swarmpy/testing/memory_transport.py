@@ -13,9 +13,9 @@ from typing import Any, Self, cast
 import grpc
 
 from swarmpy.errors import WrongState
+from swarmpy.interfaces import RpcServer
 from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
 from swarmpy.rpc.peer import Peer
-from swarmpy.seams import RpcServer
 from swarmpy.testing.connection import Socket
 from swarmpy.testing.memory_network import ConnectFailed, MemoryNetwork
 from swarmpy.testing.rpc_call import Call, Method

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from swarmpy.core.task_life import has_node, is_live
-from swarmpy.core.volumes import is_bound
+from swarmpy.core.model.task import has_node, is_live
+from swarmpy.core.model.volumes import is_bound
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.store.store import Store

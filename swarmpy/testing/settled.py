@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from swarmpy.core.mode import is_bare, is_job, size_of
-from swarmpy.core.present_run import is_over
-from swarmpy.core.restart import may_end
-from swarmpy.core.routing import Here, routing_table
-from swarmpy.core.task_life import counts_for_service, has_completed, keeps_slot
+from swarmpy.core.model.present_run import is_over
+from swarmpy.core.model.service import is_bare, is_job, size_of
+from swarmpy.core.model.task import counts_for_service, has_completed, keeps_slot
+from swarmpy.core.network.routing import Here, routing_table
+from swarmpy.core.orchestrator.restart import may_end
 from swarmpy.manager.dispatcher.balancers import told_of
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JobState, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, NodeState

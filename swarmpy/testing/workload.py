@@ -11,7 +11,7 @@ from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from swarmpy.core.mode import size_of
+from swarmpy.core.model.service import size_of
 from swarmpy.errors import (
     AlreadyExists,
     NotFound,

@@ -4,7 +4,7 @@ placement, named so that its name says which it is.
 
 from __future__ import annotations
 
-from swarmpy.core.rollout.budget import forget_batches
+from swarmpy.core.update.strategies import forget_batches
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_ON_FAILURE,

@@ -10,6 +10,7 @@ from pathlib import Path
 import grpc
 
 from swarmpy.agent.agent import Agent
+from swarmpy.interfaces import RpcServer
 from swarmpy.pb.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
@@ -24,7 +25,6 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.rpc.peer import Peer
-from swarmpy.seams import RpcServer
 from swarmpy.testing.builders import seal
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.fake_data_plane import FakeDataPlane

@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     Assignment,
@@ -33,7 +34,6 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherServicer
 from swarmpy.pb.objects_pb2 import Config, Network, Route, Secret, Task, TaskStatus, Volume
 from swarmpy.pb.types_pb2 import TaskState
-from swarmpy.seams import Clock
 
 Item = Task | Config | Secret | Network | ServiceEndpoints | Volume | NewestFile | Route
 FIELDS = {

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.agent.address_change import fail_tasks_on_old_address
-from swarmpy.agent.local_tasks import LocalTasks
+from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
+from swarmpy.agent.tasks.checkpoint import LocalTasks
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_FAILED, TASK_STATE_RUNNING
 from swarmpy.testing.builders import seal
 from tests.agent.bed import STATE, Bed, on_one_machine, task

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.disk_pressure import GIB
-from swarmpy.seams import DiskSpace
+from swarmpy.agent.disk_pressure import GIB
+from swarmpy.interfaces import DiskSpace
 from tests.agent.bed import Bed, on_one_machine
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from swarmpy.core.step import DRAIN_MAX_S
+from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.pb.dispatcher_pb2 import IngressQuestion, ManagerMessage
 from swarmpy.pb.http_pb2 import HttpMatch
 from tests.agent.bed import Bed, on_one_machine

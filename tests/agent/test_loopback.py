@@ -10,12 +10,12 @@ import grpc
 
 from swarmpy.agent.agent import Agent
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.interfaces import RpcServer
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecRequest, LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
-from swarmpy.seams import RpcServer
 from swarmpy.testing.builders import seal
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from swarmpy.agent import names as module
-from swarmpy.agent.names import Names
-from swarmpy.core.names.answer import answer
-from swarmpy.core.names.records import AddressRecord
+from swarmpy.agent.network import dns as module
+from swarmpy.agent.network.dns import Names
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.records import AddressRecord
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import NetworkSpec

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from swarmpy.core.heard import itself
+from swarmpy.core.network.gossip_endpoints import itself
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.types_pb2 import (

@@ -2,7 +2,8 @@
 
 import pytest
 
-from swarmpy.core.mount_conflicts import shared_source
+from swarmpy.core.container.mount_conflicts import shared_source
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -11,7 +12,6 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.seams import Dependencies
 from tests.agent.bed import on_one_machine, task
 from tests.agent.test_neighbourhood import RING, neighbour
 

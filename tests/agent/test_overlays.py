@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.overlay import OverlayNetwork
-from swarmpy.core.whereabouts import addresses_told
+from swarmpy.agent.network.locations import addresses_told
+from swarmpy.core.network.overlay import OverlayNetwork
+from swarmpy.interfaces import Bridge
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, ProbeRequest
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.types_pb2 import (
@@ -15,7 +16,6 @@ from swarmpy.pb.types_pb2 import (
     GossipKey,
     GossipKeyRing,
 )
-from swarmpy.seams import Bridge
 from swarmpy.testing.fake_neighbours import FakeNeighbours
 from swarmpy.testing.fake_overlay import PUBLIC_KEY, FakeOverlay
 from tests.agent.bed import Bed, on_one_machine, task

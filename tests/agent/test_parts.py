@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.agent.local_tasks import LocalTasks
 from swarmpy.agent.reporter import REPORTS_PER_BATCH, Reporter
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.agent.tasks.checkpoint import LocalTasks
 from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus

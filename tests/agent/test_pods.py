@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.step import DRAIN_MAX_S
+from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (

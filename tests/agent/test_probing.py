@@ -11,8 +11,9 @@ import grpc
 import pytest
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
-from swarmpy.agent.probing import Target, attempt
-from swarmpy.core.container import Container
+from swarmpy.agent.tasks.prober import Target, attempt
+from swarmpy.core.container.state import Container
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
@@ -24,7 +25,6 @@ from swarmpy.pb.types_pb2 import (
     Probe,
     TcpAction,
 )
-from swarmpy.seams import Dependencies
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.fake_runtime import FakeRuntime
 

@@ -1,5 +1,5 @@
-from swarmpy.core.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
+from swarmpy.core.network.routing import Endpoint
 from swarmpy.errors import NotLeader
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,

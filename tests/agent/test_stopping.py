@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.agent.stopping import UNKNOWN_GRACE_S, stop_task
+from swarmpy.agent.tasks.stopping import UNKNOWN_GRACE_S, stop_task
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_NEVER,
     CONTAINER_RESTART_ON_FAILURE,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
-from swarmpy.seams import Dependencies
 from tests.agent.bed import on_one_machine, task
 from tests.agent.test_pods import begin, container, of, pod
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmpy.agent.task_ports import ANNOUNCEMENTS_S, CHECK_S, GRACE_S, SYNC_S
-from swarmpy.core.task_ports import (
+from swarmpy.agent.network.task_ports import ANNOUNCEMENTS_S, CHECK_S, GRACE_S, SYNC_S
+from swarmpy.core.network.task_ports import (
     TUNNEL_ENDS,
     NodePort,
     Peer,

@@ -1,5 +1,6 @@
 import asyncio
 
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LeftTasks, ManagerMessage
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
@@ -15,7 +16,6 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     FileReference,
 )
-from swarmpy.seams import Dependencies
 from tests.agent.bed import STATE, Bed, on_one_machine, task
 
 

@@ -6,18 +6,18 @@ from collections.abc import Mapping
 
 import pytest
 
-from swarmpy.agent.names import Names
-from swarmpy.agent.routes import Routes
-from swarmpy.agent.trials import Trials
-from swarmpy.core.links import NO_ANSWER, REFUSED
-from swarmpy.core.names.book import Book
+from swarmpy.agent.network.diagnostics import Trials
+from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.routes import Routes
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import NotFound, Unavailable
+from swarmpy.interfaces import Dependencies, Place
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeRequest
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.seams import Dependencies, Place
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_name_server import FakeNameServer
 from swarmpy.testing.fake_runtime import FakeRuntime

@@ -1,6 +1,6 @@
 """An agent removes the volumes that are to go, once nothing runs with them, and says so."""
 
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN

@@ -11,7 +11,7 @@ import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.cli import arguments, file_flags, mounts, ports
+from swarmpy.cli.flags import files, mounts, parse, ports
 from swarmpy.pb.types_pb2 import (
     FILE_CHANGE_LIVE,
     MOUNT_TYPE_BIND,
@@ -39,7 +39,7 @@ from swarmpy.pb.types_pb2 import (
     ],
 )
 def test_durations(text: str, seconds: float) -> None:
-    assert arguments.duration_s(text) == pytest.approx(seconds)
+    assert parse.duration_s(text) == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_durations(text: str, seconds: float) -> None:
     [("512m", 512 << 20), ("512MiB", 512 << 20), ("1.5g", 3 << 29), ("100", 100), ("4kb", 4096)],
 )
 def test_sizes(text: str, size: int) -> None:
-    assert arguments.size_bytes(text) == size
+    assert parse.size_bytes(text) == size
 
 
 @pytest.mark.parametrize(
@@ -96,32 +96,32 @@ def test_mounts(text: str, mount: Mount) -> None:
 @pytest.mark.parametrize(
     ("read", "text", "hint"),
     [
-        (arguments.duration_s, "soon", "1h30m"),
-        (arguments.duration_s, "", "1h30m"),
-        (arguments.duration_s, "-5", "1h30m"),
-        (arguments.size_bytes, "big", "512m"),
-        (arguments.nano_cpus, "two", "0.5"),
+        (parse.duration_s, "soon", "1h30m"),
+        (parse.duration_s, "", "1h30m"),
+        (parse.duration_s, "-5", "1h30m"),
+        (parse.size_bytes, "big", "512m"),
+        (parse.nano_cpus, "two", "0.5"),
         (ports.ports, "http", "8080:80"),
         (ports.ports, "0:80", "1 to 65535"),
         (ports.ports, "70000:80", "1 to 65535"),
         (ports.ports, "80-82:80-81", "as many"),
         (ports.ports, "80/dccp", "tcp, udp or sctp"),
         (ports.ports, "80@everywhere", "mesh, host or routed"),
-        (arguments.pair, "novalue", "KEY=VALUE"),
-        (arguments.pair, "=x", "KEY=VALUE"),
+        (parse.pair, "novalue", "KEY=VALUE"),
+        (parse.pair, "=x", "KEY=VALUE"),
         (mounts.mount, "data", "absolute"),
         (mounts.mount, "data:relative", "absolute"),
         (mounts.mount, "type=bind,source=rel,target=/x", "absolute path of the node"),
         (mounts.mount, "type=tmpfs,source=x,target=/x", "tmpfs has none"),
         (mounts.mount, "kind=x", "type=volume|bind|tmpfs"),
-        (arguments.gpus, "many", "all"),
-        (arguments.gpus, "0", "all"),
-        (file_flags.config_reference, "a,uid=me", "uid=N"),
-        (file_flags.config_reference, "a,mode=9", "mode=0440"),
-        (file_flags.config_reference, "a,live=yes", "live"),
-        (file_flags.environment_source, "motd", "config|secret:NAME"),
-        (file_flags.environment_source, "config:motd,x=y", "prefix=TEXT"),
-        (arguments.attachment, ":alias", "NAME:ALIAS"),
+        (parse.gpus, "many", "all"),
+        (parse.gpus, "0", "all"),
+        (files.config_reference, "a,uid=me", "uid=N"),
+        (files.config_reference, "a,mode=9", "mode=0440"),
+        (files.config_reference, "a,live=yes", "live"),
+        (files.environment_source, "motd", "config|secret:NAME"),
+        (files.environment_source, "config:motd,x=y", "prefix=TEXT"),
+        (parse.attachment, ":alias", "NAME:ALIAS"),
     ],
     ids=lambda value: value if isinstance(value, str) else getattr(value, "__name__", ""),
 )
@@ -136,28 +136,28 @@ def test_mistakes_are_usage_errors_that_show_how(
 @given(st.text(max_size=20))
 def test_nothing_that_is_typed_crashes_the_readers(text: str) -> None:
     for read in (
-        arguments.duration_s,
-        arguments.size_bytes,
-        arguments.nano_cpus,
+        parse.duration_s,
+        parse.size_bytes,
+        parse.nano_cpus,
         ports.ports,
-        arguments.pair,
+        parse.pair,
         mounts.mount,
-        file_flags.config_reference,
-        file_flags.environment_source,
-        arguments.attachment,
+        files.config_reference,
+        files.environment_source,
+        parse.attachment,
     ):
         with contextlib.suppress(typer.BadParameter):
             read(text)
 
 
 def test_a_config_lies_in_the_root_and_a_secret_in_run_secrets() -> None:
-    assert file_flags.config_reference("motd").target == "/motd"
-    assert file_flags.secret_reference("key").target == "/run/secrets/key"
-    assert file_flags.secret_reference("key:/etc/key").target == "/etc/key"
+    assert files.config_reference("motd").target == "/motd"
+    assert files.secret_reference("key").target == "/run/secrets/key"
+    assert files.secret_reference("key:/etc/key").target == "/etc/key"
 
 
 def test_a_reference_says_which_key_which_version_and_what_a_change_does() -> None:
-    read = file_flags.config_reference
+    read = files.config_reference
     one = read("motd:/etc/motd,key=text,live,uid=7,gid=8,mode=0440")
     assert (one.name, one.target, one.key) == ("motd", "/etc/motd", "text")
     assert (one.on_change, one.uid, one.gid, one.mode) == (FILE_CHANGE_LIVE, 7, 8, 0o440)
@@ -165,8 +165,8 @@ def test_a_reference_says_which_key_which_version_and_what_a_change_does() -> No
 
 
 def test_environment_comes_from_one_key_or_from_all() -> None:
-    one = file_flags.environment_source("secret:db,key=password,variable=DB_PASSWORD")
+    one = files.environment_source("secret:db,key=password,variable=DB_PASSWORD")
     assert (one.variable, one.secret.name, one.secret.key) == ("DB_PASSWORD", "db", "password")
-    assert file_flags.environment_source("config:db,key=HOST").variable == "HOST"
-    many = file_flags.environment_source("config:db,prefix=DB_,optional")
+    assert files.environment_source("config:db,key=HOST").variable == "HOST"
+    many = files.environment_source("config:db,prefix=DB_,optional")
     assert (many.variable, many.prefix, many.optional) == ("", "DB_", True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.validate import validate_service
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST
 from tests.cli.conftest import Run, only_spec

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from swarmpy.cli import ingress
+from swarmpy.cli.commands import ingress
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 

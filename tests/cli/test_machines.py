@@ -10,10 +10,10 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
-from swarmpy.core.schedule.taint import shown
+from swarmpy.core.scheduler.taint import shown
 from swarmpy.daemon import bootstrap, dev
-from swarmpy.daemon.doctor import Finding
-from swarmpy.daemon.key_choice import NO_WISH
+from swarmpy.daemon.diagnostics.doctor import Finding
+from swarmpy.daemon.keys.key_choice import NO_WISH
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import TokenRefused
 from swarmpy.pb.local_pb2 import GetStatusResponse
@@ -25,7 +25,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_WORKER,
     NodeRole,
 )
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 from tests.cli.conftest import Run
@@ -162,7 +162,7 @@ def test_doctor_names_the_remedy_and_fails_when_something_is_wrong(
         Finding("disk", True, "12 GB free"),
         Finding("engine", False, "no docker", "start it"),
     ]
-    monkeypatch.setattr("swarmpy.daemon.doctor.check", lambda _: findings)
+    monkeypatch.setattr("swarmpy.daemon.diagnostics.doctor.check", lambda _: findings)
     said = invoke("doctor", "--state-dir", str(tmp_path))
     assert said.exit_code == 1
     assert [line.split() for line in said.stdout.splitlines()] == [

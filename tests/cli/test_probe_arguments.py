@@ -1,7 +1,7 @@
 import pytest
 import typer
 
-from swarmpy.cli.probe_arguments import hook, probe
+from swarmpy.cli.flags.probes import hook, probe
 from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction
 
 

@@ -1,4 +1,4 @@
-"""docs/cli.md says what the program says."""
+"""docs/reference/cli.md says what the program says."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from pathlib import Path
 from swarmpy.cli.main import COMMANDS
 from swarmpy.cli.reference import reference
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "cli.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "cli.md"
 
 
 def test_the_reference_is_current() -> None:
-    assert DOCUMENT.read_text() == reference(), "run python -m swarmpy.cli.reference > docs/cli.md"
+    assert DOCUMENT.read_text() == reference(), (
+        "run python -m swarmpy.cli.reference > docs/reference/cli.md"
+    )
 
 
 def test_the_reference_has_every_command() -> None:

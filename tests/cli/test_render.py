@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from swarmpy.cli import render
-from swarmpy.cli.fields import Columns
-from swarmpy.cli.options import Format
+from swarmpy.cli.flags.base import Format
+from swarmpy.cli.output import render
+from swarmpy.cli.output.table import Columns
 
 COLUMNS: Columns[tuple[str, ...]] = {
     "ID": lambda row: row[0],

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.validate import validate_service
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_HEALTHY, DEPENDENCY_CONDITION_STARTED
 from swarmpy.pb.types_pb2 import TAINT_EFFECT_NO_SCHEDULE, TOLERATION_OPERATOR_EXISTS
 from tests.cli.conftest import Run, only_spec

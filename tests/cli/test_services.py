@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.validate import validate_service
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS, ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE, UPDATE_ORDER_START_FIRST
 from tests.cli.conftest import Run, only_spec
@@ -243,7 +243,7 @@ def test_a_command_gets_no_terminal_where_there_is_none(
     run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An engine closes the output of a terminal whose input has ended: the command would hang."""
-    monkeypatch.setattr("swarmpy.cli.run_inside.typed", lambda: None)
+    monkeypatch.setattr("swarmpy.cli.output.run_inside.typed", lambda: None)
     control.store_service(web(replicas=1))
     said = run("task", "exec", "-it", "web.1", "ls")
     assert (said.stdout, said.exit_code) == ("ls\n", 0)

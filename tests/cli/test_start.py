@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from typer.testing import CliRunner
 
-from swarmpy.cli import readiness
-from swarmpy.cli.link_faults import GOSSIP_REMEDY, faults_of
+from swarmpy.cli.diagnose.faults import GOSSIP_REMEDY, faults_of
+from swarmpy.cli.local import readiness
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon import bootstrap
-from swarmpy.daemon.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.pb.dispatcher_pb2 import NodeProbe
 from swarmpy.pb.local_pb2 import GetStatusResponse
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 
 LOCKED = condition(Reason.LOCKED, "it is locked", "swarmpy unlock", needs_operator=True)
 NO_LEADER = condition(Reason.NO_LEADER, "1 of 3 managers answer")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.cli.waiting import _print_lines
+from swarmpy.cli.output.progress import _print_lines
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_NONE
 from swarmpy.pb.types_pb2 import (

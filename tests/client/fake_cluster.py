@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Any
 
-from swarmpy.core.cluster_settings import take_over
+from swarmpy.core.cluster.settings import take_over
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.keys_pb2 import BackupContent

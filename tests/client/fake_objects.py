@@ -6,7 +6,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from swarmpy.core.access import USER, rule_for
+from swarmpy.core.auth.rbac import USER, rule_for
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.removals import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api

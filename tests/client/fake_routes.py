@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from swarmpy.core.http.explain import explain_url
-from swarmpy.core.http.table import ingress_table
+from swarmpy.core.routes.explain import explain_url
+from swarmpy.core.routes.table import ingress_table
 from swarmpy.errors import NotFound
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints

@@ -1,4 +1,4 @@
-"""The guide's code runs: each block of docs/sdk.md, in order, against one fake swarm."""
+"""The guide's code runs: each block of docs/reference/sdk.md, in order, against one fake swarm."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.client.fake_control import FakeControl
 from tests.client.served import served
 
 ROOT = Path(__file__).parents[2]
-GUIDE = (ROOT / "docs/sdk.md").read_text()
+GUIDE = (ROOT / "docs/reference/sdk.md").read_text()
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
 
 

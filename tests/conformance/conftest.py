@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.runtime.docker import DockerRuntime
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.machine import one_machine
 
 MakeRuntime = Callable[[str], DockerRuntime]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.protocol import PROTOCOLS, TCP, UDP
+from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Promise
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import loopback, machines, pretended, spoken, virtual_mesh

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.conformance.disk import PROMISES, Promise
 from swarmpy.testing.faulty_disk import FaultyDisk

@@ -12,7 +12,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.neighbours import Place, ProcessNeighbours
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, GossipKey, GossipKeyRing
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.testing.conformance.neighbours import PROMISES, Promise, Side
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address

@@ -5,7 +5,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft.tls_network import TlsPeerNetwork
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
 from swarmpy.testing.conformance.network import PROMISES, Ear, Promise
 from swarmpy.testing.memory_network import MemoryNetwork

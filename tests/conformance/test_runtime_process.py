@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.runtime.process import ProcessRuntime
+from swarmpy.runtime.process.runtime import ProcessRuntime
 from swarmpy.testing.conformance.behaviour import as_shell
 from swarmpy.testing.conformance.pods import POD_PROMISES
 from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.names.book import Book
-from swarmpy.core.names.records import Asker
+from swarmpy.core.dns.records import Asker
+from swarmpy.core.dns.zone import Book
 from swarmpy.pb.dispatcher_pb2 import Frontend, ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 from swarmpy.pb.types_pb2 import PROTOCOL_SCTP, PROTOCOL_UDP, PortConfig

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from swarmpy.core.actions import Decision
+from swarmpy.core.model.actions import Decision
 
 A = TypeVar("A")
 

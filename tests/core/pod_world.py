@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from swarmpy.core.container import Container, Exit
-from swarmpy.core.pod import SANDBOX, all_containers
-from swarmpy.core.pod_container import HookResult, PodSight
-from swarmpy.core.probe import Kind, probe_of
-from swarmpy.core.step import (
+from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.core.container.pod_container import HookResult, PodSight
+from swarmpy.core.container.probe import Kind, probe_of
+from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.step import (
     AskProbe,
     AwaitExit,
     Nothing,
@@ -24,8 +24,8 @@ from swarmpy.core.step import (
     Stop,
     Wait,
 )
-from swarmpy.core.task_life import may_become
-from swarmpy.core.task_step import next_step
+from swarmpy.core.model.pod import SANDBOX, all_containers
+from swarmpy.core.model.task import may_become
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, ContainerStatus, TaskState

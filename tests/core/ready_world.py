@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from swarmpy.core.task_life import counts_for_service
+from swarmpy.core.model.task import counts_for_service
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TaskState
 from tests.core.toy_world import ToyWorld

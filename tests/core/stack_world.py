@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import count
 
-from swarmpy.core.stack import Present, StackPlan, plan
+from swarmpy.core.stack.plan import Present, StackPlan, plan
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Task
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.core.placement_rows import service_spec

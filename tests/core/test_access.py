@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.access import EVERYTHING, USER, allows, grants_to, rule_for
+from swarmpy.core.auth.rbac import EVERYTHING, USER, allows, grants_to, rule_for
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, RoleBindingSpec
 
 VIEWER = f"{USER}shop:viewer"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.affinity import SLOTS, by_client
+from swarmpy.core.network.session_affinity import SLOTS, by_client
 
 TASKS = st.sets(st.integers(0, 50), min_size=2, max_size=12)
 

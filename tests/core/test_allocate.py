@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import (
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.model.actions import (
     Action,
     AllocatePorts,
     AllocateSubnet,
@@ -14,9 +16,7 @@ from swarmpy.core.actions import (
     AllocateVxlanId,
     SetPendingReason,
 )
-from swarmpy.core.allocate.addresses import HeldAddresses
-from swarmpy.core.allocate.allocate import Holdings, allocate
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.events import Tell
 from swarmpy.pb.objects_pb2 import Network, Service, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_FAILED,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.core.actions import AllocateBalancer
-from swarmpy.core.allocate.addresses import HeldAddresses
-from swarmpy.core.allocate.allocate import Holdings, allocate
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.model.actions import AllocateBalancer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Service
 from swarmpy.pb.specs_pb2 import (
     ENDPOINT_MODE_DNS,

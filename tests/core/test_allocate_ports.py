@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import AllocatePorts
-from swarmpy.core.allocate.ports import DYNAMIC, allocate_ports, holders_of, is_allocated
+from swarmpy.core.allocator.ports import DYNAMIC, allocate_ports, holders_of, is_allocated
+from swarmpy.core.model.actions import AllocatePorts
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, PortConfig
 from tests.core.placement_rows import host, mesh, routed, service

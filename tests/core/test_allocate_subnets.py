@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import AllocateSubnet
-from swarmpy.core.allocate.addresses import RESERVED, FreeAddresses
-from swarmpy.core.allocate.subnets import allocate_subnets, clashing_network
-from swarmpy.core.tell import Tell
+from swarmpy.core.allocator.addresses import RESERVED, FreeAddresses
+from swarmpy.core.allocator.subnets import allocate_subnets, clashing_network
+from swarmpy.core.model.actions import AllocateSubnet
+from swarmpy.core.model.events import Tell
 from swarmpy.pb.objects_pb2 import Network
 from tests.core.placement_rows import network
 

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from swarmpy.core.actions import AllocateVirtualAddresses
-from swarmpy.core.allocate.addresses import HeldAddresses
-from swarmpy.core.allocate.allocate import Holdings, allocate
-from swarmpy.core.schedule.explain import Situation, explain_service
-from swarmpy.core.tell import Tell
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.model.actions import AllocateVirtualAddresses
+from swarmpy.core.model.events import Tell
+from swarmpy.core.scheduler.explain import Situation, explain_service
 from swarmpy.pb.objects_pb2 import Network, Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING

@@ -2,11 +2,11 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.actions import Action, AllocateVxlanId, SetPendingReason
-from swarmpy.core.allocate.addresses import HeldAddresses
-from swarmpy.core.allocate.allocate import Holdings, allocate
-from swarmpy.core.allocate.vxlan_ids import allocate_vxlan_ids
-from swarmpy.core.tell import Tell
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.allocator.vxlan_ids import allocate_vxlan_ids
+from swarmpy.core.model.actions import Action, AllocateVxlanId, SetPendingReason
+from swarmpy.core.model.events import Tell
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW
 from tests.core.placement_rows import network, task

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import SetReplicas
-from swarmpy.core.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
+from swarmpy.core.model.actions import SetReplicas
+from swarmpy.core.orchestrator.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, AutoscaleConfig
 from swarmpy.testing.builders import service, service_spec, task, task_spec

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.balancer import balancer_endpoints, has_labels, is_asked, target_of
-from swarmpy.core.balancer_trouble import trouble
-from swarmpy.core.routing import Here, Listener, Virtual, VirtualPort, routing_table
-from swarmpy.core.validate_balancer import check_balancer
-from swarmpy.core.validate_faults import Faults
+from swarmpy.core.network.balancer import balancer_endpoints, has_labels, is_asked, target_of
+from swarmpy.core.network.balancer_trouble import trouble
+from swarmpy.core.network.routing import Here, Listener, Virtual, VirtualPort, routing_table
+from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.network import check_balancer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task, VirtualAddress
 from swarmpy.pb.specs_pb2 import (
     CLIENT_ADDRESS_LOCAL_ONLY,

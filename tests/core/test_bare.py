@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.task_life import is_live
+from swarmpy.core.model.task import is_live
 from swarmpy.pb.specs_pb2 import BareMode
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 from swarmpy.testing.builders import service_spec, task_spec

@@ -7,10 +7,10 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.changes import Derived, changed_keys
-from swarmpy.core.corrections import Corrections
-from swarmpy.core.heard import Heard, corrected, tasks_of
-from swarmpy.core.routing import Here, RoutingTables, routing_table
+from swarmpy.agent.network.corrections import Corrections
+from swarmpy.core.model.diff import Derived, changed_keys
+from swarmpy.core.network.gossip_endpoints import Heard, corrected, tasks_of
+from swarmpy.core.network.routing import Here, RoutingTables, routing_table
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network

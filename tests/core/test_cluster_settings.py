@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.cluster_settings import take_over
-from swarmpy.core.validate import validate_cluster_settings
+from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import RebalancePolicy

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.devices import Device, parse_device
-from swarmpy.core.validate import validate_service
+from swarmpy.core.container.devices import Device, parse_device
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import DeviceRequest
 from swarmpy.testing.builders import service_spec

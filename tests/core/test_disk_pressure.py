@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.disk_pressure import GIB, disk_pressure
+from swarmpy.agent.disk_pressure import GIB, disk_pressure
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from tests.core.placement_rows import node, task
 from tests.core.test_filters import ask

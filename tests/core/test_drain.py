@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.rollout.budget import budgets
-from swarmpy.core.task_life import is_live
+from swarmpy.core.model.task import is_live
+from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     UPDATE_ORDER_START_FIRST,

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import AllocateSubnet
-from swarmpy.core.allocate.subnets import allocate_subnets, overlap_of
-from swarmpy.core.dual_stack import DualStack, ipv6_subnet_of, twin_in
-from swarmpy.core.names.answer import answer
-from swarmpy.core.names.book import Book
-from swarmpy.core.names.records import AddressRecord, Answer, PointerRecord
-from swarmpy.core.names.reverse import reverse_name
+from swarmpy.core.allocator.subnets import allocate_subnets, overlap_of
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.records import AddressRecord, Answer, PointerRecord
+from swarmpy.core.dns.reverse import reverse_name
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.model.actions import AllocateSubnet
+from swarmpy.core.network.dual_stack import DualStack, ipv6_subnet_of, twin_in
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec

@@ -1,7 +1,7 @@
 import pytest
 
-from swarmpy.core.container import Exit
-from swarmpy.core.exit_words import how_it_ended, how_it_stopped
+from swarmpy.core.container.exit_words import how_it_ended, how_it_stopped
+from swarmpy.core.container.state import Exit
 
 
 @pytest.mark.parametrize(

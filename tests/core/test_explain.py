@@ -4,12 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from swarmpy.core.schedule.explain import (
-    TASKS_EXPLAINED,
-    Situation,
-    explain_service,
-    explain_task,
-)
+from swarmpy.core.scheduler.explain import TASKS_EXPLAINED, Situation, explain_service, explain_task
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     Node,

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.file_versions import (
+from swarmpy.core.model.file_versions import (
     contents,
     family_of,
     followed,
@@ -17,7 +17,7 @@ from swarmpy.core.file_versions import (
     refers_to,
     same_content,
 )
-from swarmpy.core.references import Names, resolve_references
+from swarmpy.core.model.references import Names, resolve_references
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, ServiceSpec, TaskSpec

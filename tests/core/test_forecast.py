@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from swarmpy.core.forecast import Swarm, forecast
-from swarmpy.core.new_task import new_task
-from swarmpy.core.schedule.around import NOTHING_AROUND
+from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.scheduler.context import NOTHING_AROUND
+from swarmpy.core.stack.forecast import Swarm, forecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, GlobalMode, ReplicatedMode, VolumeSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING

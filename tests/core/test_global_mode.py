@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.actions import SetDesiredState
-from swarmpy.core.global_mode import reconcile
-from swarmpy.core.task_life import wants_to_run
+from swarmpy.core.model.actions import SetDesiredState
+from swarmpy.core.model.task import wants_to_run
+from swarmpy.core.orchestrator.global_mode import reconcile
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     ROLLOUT_STATE_COMPLETED,

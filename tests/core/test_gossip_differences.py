@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip.profile import DEFAULT
+from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 from swarmpy.testing.gossip_sim.tasks import endpoint
 

@@ -3,7 +3,7 @@ import itertools
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip_keys import (
+from swarmpy.core.cluster.keyring import (
     KEY_BYTES,
     KEYS_MAX,
     ROTATE_EVERY_MS,

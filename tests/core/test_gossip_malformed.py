@@ -7,8 +7,8 @@ from google.protobuf.message import DecodeError
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.streams import ENTRIES_MOST
+from swarmpy.gossip.swim.gossip import Gossip
+from swarmpy.gossip.swim.streams import ENTRIES_MOST
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_SUSPECT,

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip import fingerprint
-from swarmpy.core.gossip.events import MemberBack, MemberDead, MemberLeft
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import DEFAULT
+from swarmpy.core.cluster.gossip_profile import DEFAULT
+from swarmpy.gossip.swim import fingerprint
+from swarmpy.gossip.swim.events import MemberBack, MemberDead, MemberLeft
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,

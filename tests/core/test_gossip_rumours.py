@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip.desk import PACKET_BYTES
-from swarmpy.core.gossip.profile import DEFAULT
-from swarmpy.core.gossip.rumours import Rumours
+from swarmpy.core.cluster.gossip_profile import DEFAULT
+from swarmpy.gossip.swim.broadcasts import Rumours
+from swarmpy.gossip.swim.context import PACKET_BYTES
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipEndpoint, GossipPacket
 from tests.core.gossip_world import entry, node, packet, run, told
 

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip.health import Health
-from swarmpy.core.gossip.profile import DEFAULT, LAN, WAN, Profile
-from swarmpy.core.gossip.suspicion import Bounds, Suspicion, timeout_s
+from swarmpy.core.cluster.gossip_profile import DEFAULT, LAN, WAN, Profile
+from swarmpy.core.cluster.suspicion import Bounds, Suspicion, timeout_s
+from swarmpy.gossip.swim.health import Health
 
 BOUNDS = Bounds(refused_s=2.0, silent_s=6.0, high_s=12.0)
 

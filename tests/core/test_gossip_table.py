@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.gossip.desk import Desk
-from swarmpy.core.gossip.events import EndpointChanged, EndpointGone, EndpointHidden
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import DEFAULT
-from swarmpy.core.gossip.table import Table
+from swarmpy.core.cluster.gossip_profile import DEFAULT
+from swarmpy.gossip.swim.context import Desk
+from swarmpy.gossip.swim.events import EndpointChanged, EndpointGone, EndpointHidden
+from swarmpy.gossip.swim.gossip import Gossip
+from swarmpy.gossip.swim.table import Table
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_UNHEALTHY,
     GOSSIP_STATE_ALIVE,

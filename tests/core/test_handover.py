@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.actions import StartAt
-from swarmpy.core.handover import limit_ms, starts
+from swarmpy.core.model.actions import StartAt
+from swarmpy.core.orchestrator.stop_first import limit_ms, starts
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.heard import Heard, corrected, endpoint_of
+from swarmpy.core.network.gossip_endpoints import Heard, corrected, endpoint_of
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,

@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from swarmpy.core.http.budget import RetryBudget
-from swarmpy.core.http.choice import Choice
-from swarmpy.core.http.standing import EJECTED_MIN_S, Standing
+from swarmpy.core.routes.rate_limit import RetryBudget
+from swarmpy.ingress.worker.balancing import Choice
+from swarmpy.ingress.worker.standing import EJECTED_MIN_S, Standing
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_LEAST_CONNECTIONS,

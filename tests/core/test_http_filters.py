@@ -6,12 +6,12 @@ import base64
 
 import pytest
 
-from swarmpy.core.http.filter import Reply
-from swarmpy.core.http.filters import filter_of
-from swarmpy.core.http.forwarded import Forwarded
-from swarmpy.core.http.headers import Headers
-from swarmpy.core.http.passwords import Later
-from swarmpy.core.http.request import Request
+from swarmpy.core.routes.filter import Reply
+from swarmpy.core.routes.filters import filter_of
+from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.core.routes.headers import Headers
+from swarmpy.core.routes.passwords import Later
+from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
     BasicAuth,

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.http.change import change
-from swarmpy.core.http.matcher import SCHEMES, Matcher
-from swarmpy.core.http.rule import rules_of
-from swarmpy.core.http.table import IngressTable, Tables, ingress_table
+from swarmpy.core.routes.matcher import SCHEMES, Matcher
+from swarmpy.core.routes.rule import rules_of
+from swarmpy.core.routes.table import IngressTable, Tables, ingress_table
+from swarmpy.ingress.table_diff import change
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.image_name import pinned, registry_name, registry_of, repository_of
-from swarmpy.core.image_pins import digests_for, pins_after
-from swarmpy.core.new_task import new_task, successor
-from swarmpy.core.validate_registry import validate_login
+from swarmpy.core.container.image_name import pinned, registry_name, registry_of, repository_of
+from swarmpy.core.container.images import digests_for, pins_after
+from swarmpy.core.orchestrator.task_factory import new_task, successor
+from swarmpy.core.validation.validate_registry import validate_login
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import LoginRegistryRequest
 from swarmpy.pb.objects_pb2 import Service, Task

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.job_run import DEFAULT_BACKOFF_LIMIT
-from swarmpy.core.mode import resize
-from swarmpy.core.task_life import has_failed, is_live
+from swarmpy.core.model.job_status import DEFAULT_BACKOFF_LIMIT
+from swarmpy.core.model.service import resize
+from swarmpy.core.model.task import has_failed, is_live
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,

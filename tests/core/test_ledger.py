@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import ACTIONS_AT_ONCE, AssignTask
-from swarmpy.core.schedule.around import NOTHING_AROUND
-from swarmpy.core.schedule.ledger import Ledger
-from swarmpy.core.schedule.node_tally import FAILURES_COUNT_FOR_MS, NodeTally, tally
-from swarmpy.core.schedule.place import is_pending, place
+from swarmpy.core.model.actions import ACTIONS_AT_ONCE, AssignTask
+from swarmpy.core.scheduler.cache import Ledger
+from swarmpy.core.scheduler.context import NOTHING_AROUND
+from swarmpy.core.scheduler.node_info import FAILURES_COUNT_FOR_MS, NodeTally, tally
+from swarmpy.core.scheduler.place import is_pending, place
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

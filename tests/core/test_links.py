@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.links import targets_of
+from swarmpy.core.network.ports import targets_of
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 
 

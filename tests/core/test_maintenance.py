@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import SetMaintenance
-from swarmpy.core.maintenance import reconcile
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.actions import SetMaintenance
+from swarmpy.core.model.events import Tell
+from swarmpy.core.orchestrator.maintenance import reconcile
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.testing.builders import node

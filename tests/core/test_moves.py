@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.actions import CreateTask, Decision, SetDesiredState
-from swarmpy.core.replicated import reconcile
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
+from swarmpy.core.model.events import Tell
+from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.pb.objects_pb2 import Eviction, Node, Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,

@@ -6,9 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.names.answer import answer
-from swarmpy.core.names.book import Book
-from swarmpy.core.names.records import (
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.records import (
     NO_SUCH_NAME,
     AddressRecord,
     Answer,
@@ -16,7 +15,8 @@ from swarmpy.core.names.records import (
     PointerRecord,
     ServiceRecord,
 )
-from swarmpy.core.names.reverse import address_in, reverse_name
+from swarmpy.core.dns.reverse import address_in, reverse_name
+from swarmpy.core.dns.zone import Book
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED

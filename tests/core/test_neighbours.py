@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.actions import AssignTask, SetPendingReason
-from swarmpy.core.schedule.around import Around
-from swarmpy.core.schedule.attribute import find_value
-from swarmpy.core.schedule.node_tally import tally
-from swarmpy.core.schedule.place import Placement as Placed
-from swarmpy.core.schedule.place import place
+from swarmpy.core.model.actions import AssignTask, SetPendingReason
+from swarmpy.core.scheduler.attribute import find_value
+from swarmpy.core.scheduler.context import Around
+from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.scheduler.place import Placement as Placed
+from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import AssignTask, SetPendingReason
-from swarmpy.core.schedule.attribute import find_value
+from swarmpy.core.model.actions import AssignTask, SetPendingReason
+from swarmpy.core.scheduler.attribute import find_value
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import TaskAffinity, TopologySpread

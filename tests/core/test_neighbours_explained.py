@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.schedule.explain import Situation, explain_task
+from swarmpy.core.scheduler.explain import Situation, explain_task
 from swarmpy.pb.specs_pb2 import Placement
 from tests.core.placement_rows import node, task
 from tests.core.test_neighbours import SERVICES, ZONE, away, even, near, on, zoned

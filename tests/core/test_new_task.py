@@ -6,8 +6,8 @@ from typing import TypeAlias
 
 import pytest
 
-from swarmpy.core.new_task import is_current, may_make_tasks, new_task, successor
-from swarmpy.core.slots import held_slots, slots_of
+from swarmpy.core.model.slots import held_slots, slots_of
+from swarmpy.core.orchestrator.task_factory import is_current, may_make_tasks, new_task, successor
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     PUBLISH_MODE_MESH,

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.node_life import is_down
-from swarmpy.core.slots import held_slots
-from swarmpy.core.task_life import is_live, wants_to_run
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.slots import held_slots
+from swarmpy.core.model.task import is_live, wants_to_run
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, Dependency, ServiceSpec
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,

@@ -6,9 +6,9 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from swarmpy.core.heard import MESH
-from swarmpy.core.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
-from swarmpy.core.whereabouts import Whereabouts, addresses_told, found_at_start
+from swarmpy.agent.network.locations import Whereabouts, addresses_told, found_at_start
+from swarmpy.core.network.gossip_endpoints import MESH
+from swarmpy.core.network.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_HEALTHY,
     GOSSIP_HEALTH_STARTING,

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.schedule.pattern import PATTERN_MAX, TEXT_MAX, compiled, matches
+from swarmpy.core.scheduler.pattern import PATTERN_MAX, TEXT_MAX, compiled, matches
 from swarmpy.errors import InvalidInput
 
 

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import AssignTask, SetPendingReason
-from swarmpy.core.schedule.around import NOTHING_AROUND, Around
-from swarmpy.core.schedule.node_tally import FAILURES_COUNT_FOR_MS, tally
-from swarmpy.core.schedule.place import Placement as Placed
-from swarmpy.core.schedule.place import place
+from swarmpy.core.model.actions import AssignTask, SetPendingReason
+from swarmpy.core.scheduler.context import NOTHING_AROUND, Around
+from swarmpy.core.scheduler.node_info import FAILURES_COUNT_FOR_MS, tally
+from swarmpy.core.scheduler.place import Placement as Placed
+from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

@@ -1,4 +1,4 @@
-from swarmpy.core.pod_events import pod_events
+from swarmpy.core.orchestrator.pod_events import pod_events
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import ContainerStatus
 

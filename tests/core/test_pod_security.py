@@ -4,18 +4,18 @@ import json
 
 import pytest
 
-from swarmpy.core.pod_security import (
+from swarmpy.core.auth.pod_security import (
     ENFORCE_LABEL,
     level_of,
     non_root_user,
     violations,
     volume_violations,
 )
-from swarmpy.core.schedule.filter import Need
-from swarmpy.core.schedule.filters import NODE_FILTERS, asked, pass_all
-from swarmpy.core.schedule.node_tally import NodeTally
+from swarmpy.core.scheduler.filters.base import Need
+from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, asked, pass_all
+from swarmpy.core.scheduler.node_info import NodeTally
 from swarmpy.errors import TaskRefused
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, VolumeSpec
 from swarmpy.testing import builders

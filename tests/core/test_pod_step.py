@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.container import Container, Exit
-from swarmpy.core.pod import SANDBOX, back_off_s, container_key, is_pod
+from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.model.pod import SANDBOX, back_off_s, container_key, is_pod
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,

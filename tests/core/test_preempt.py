@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import Evict, Nominate, SetPendingReason
-from swarmpy.core.preempt import may_displace, reconcile
-from swarmpy.core.schedule.node_tally import tally
-from swarmpy.core.schedule.place import place
+from swarmpy.core.model.actions import Evict, Nominate, SetPendingReason
+from swarmpy.core.orchestrator.preempt import may_displace, reconcile
+from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.scheduler.place import place
 from swarmpy.pb.objects_pb2 import Eviction, Node, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from tests.core.pick import pick

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.schedule.around import Around
+from swarmpy.core.scheduler.context import Around
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.probe import Kind, ProbeState, probe_of
+from swarmpy.core.container.probe import Kind, ProbeState, probe_of
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import Probe, TcpAction
 

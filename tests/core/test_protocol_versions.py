@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.protocol_versions import (
+from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     VersionRange,
     alpn_names,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.http.malformed import Malformed
-from swarmpy.core.http.proxy_protocol import SIGNATURE, heard, told
+from swarmpy.core.network.proxy_protocol import SIGNATURE, heard, told
+from swarmpy.core.routes.errors import Malformed
 
 
 @pytest.mark.parametrize(

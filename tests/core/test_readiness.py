@@ -7,10 +7,10 @@ import math
 import pytest
 
 from swarmpy.client.slots import slots_of
-from swarmpy.core.dependencies import is_news, unmet
-from swarmpy.core.heard import endpoint_of
-from swarmpy.core.service_endpoints import service_endpoints
-from swarmpy.core.task_life import readiness_since_ms
+from swarmpy.core.model.task import readiness_since_ms
+from swarmpy.core.network.endpoints import service_endpoints
+from swarmpy.core.network.gossip_endpoints import endpoint_of
+from swarmpy.core.orchestrator.depends_on import is_news, unmet
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_PAUSED,

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import DeleteRow, DeleteTask, EndTask, SetDesiredState
-from swarmpy.core.enforce import ORPHANED_AFTER_MS, orphans
-from swarmpy.core.reap import reap
-from swarmpy.core.reap_stack import Belonging, reap_stack
-from swarmpy.core.task_life import is_live, keeps_slot
+from swarmpy.core.model.actions import DeleteRow, DeleteTask, EndTask, SetDesiredState
+from swarmpy.core.model.task import is_live, keeps_slot
+from swarmpy.core.orchestrator.enforce import ORPHANED_AFTER_MS, orphans
+from swarmpy.core.orchestrator.reap_stack import Belonging, reap_stack
+from swarmpy.core.orchestrator.reaper import reap
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (

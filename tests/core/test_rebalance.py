@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.rebalance import Move, first, plan
-from swarmpy.core.schedule.around import Around
+from swarmpy.core.orchestrator.rebalance import Move, first, plan
+from swarmpy.core.scheduler.context import Around
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Eviction, Node, Service, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

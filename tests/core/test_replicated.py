@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import ACTIONS_AT_ONCE, CreateTask, Decision, SetDesiredState
-from swarmpy.core.replicated import reconcile
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.actions import ACTIONS_AT_ONCE, CreateTask, Decision, SetDesiredState
+from swarmpy.core.model.events import Tell
+from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import CreateTask, Decision, SetDesiredState
-from swarmpy.core.restart import delay_ms, history_needed, restart
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
+from swarmpy.core.model.events import Tell
+from swarmpy.core.orchestrator.restart import delay_ms, history_needed, restart
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     RESTART_CONDITION_ANY,

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.rollout.budget import budgets
-from swarmpy.core.task_life import is_live
+from swarmpy.core.model.task import is_live
+from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
 from tests.core.test_rollout import MONITOR_MS, deployed

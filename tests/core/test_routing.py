@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.routing import Endpoint, Here, Listener, Virtual, routing_table
-from swarmpy.core.service_endpoints import service_endpoints
+from swarmpy.core.network.endpoints import service_endpoints
+from swarmpy.core.network.routing import Endpoint, Here, Listener, Virtual, routing_table
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,

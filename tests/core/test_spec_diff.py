@@ -1,4 +1,4 @@
-from swarmpy.core.spec_diff import TEXT_MAX, differences
+from swarmpy.core.stack.spec_diff import TEXT_MAX, differences
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkAttachment, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import DeleteRow
-from swarmpy.core.file_versions import revision_of
-from swarmpy.core.references import Names, resolve_references
+from swarmpy.core.model.actions import DeleteRow
+from swarmpy.core.model.file_versions import revision_of
+from swarmpy.core.model.references import Names, resolve_references
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import Config, Network, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, ServiceSpec, StackSpec

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.stack_history import rollback_target
-from swarmpy.core.stack_outcome import infer
+from swarmpy.core.stack.history import rollback_target
+from swarmpy.core.stack.outcome import infer
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_UNKNOWN,

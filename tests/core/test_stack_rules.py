@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from swarmpy.core.stack import all_leave
-from swarmpy.core.stack_rules import KINDS, NOUNS, Rule, plan_rules
+from swarmpy.core.stack.objects import KINDS, NOUNS, Rule, plan_rules
+from swarmpy.core.stack.plan import all_leave
 from swarmpy.errors import AlreadyExists
 from swarmpy.pb.specs_pb2 import StackSpec
 

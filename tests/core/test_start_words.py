@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.start_words import why_refused
+from swarmpy.core.container.messages import why_refused
 
 RUNC = (
     "could not start the container: failed to create shim task: OCI runtime create failed: runc "

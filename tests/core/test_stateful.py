@@ -8,9 +8,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.ordinals import ORDINAL, TASK_NAME, wanted_slots
-from swarmpy.core.task_life import is_live, keeps_slot, wants_to_run
-from swarmpy.core.validate import validate_service
+from swarmpy.core.model.ordinals import ORDINAL, TASK_NAME, wanted_slots
+from swarmpy.core.model.task import is_live, keeps_slot, wants_to_run
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ServiceSpec

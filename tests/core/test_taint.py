@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.actions import CreateTask, SetDesiredState
-from swarmpy.core.enforce import must_leave, takes_tasks
-from swarmpy.core.replicated import reconcile
-from swarmpy.core.schedule.taint import leave_at_ms, refusing, shown, tolerances, unwelcome
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.actions import CreateTask, SetDesiredState
+from swarmpy.core.model.events import Tell
+from swarmpy.core.orchestrator.enforce import must_leave, takes_tasks
+from swarmpy.core.orchestrator.replicated import reconcile
+from swarmpy.core.scheduler.taint import leave_at_ms, refusing, shown, tolerances, unwelcome
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

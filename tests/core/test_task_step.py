@@ -4,8 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.container import Container, Exit
-from swarmpy.core.step import (
+from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.step import (
     AwaitExit,
     Nothing,
     Prepare,
@@ -18,8 +19,7 @@ from swarmpy.core.step import (
     Wait,
     retry_delay_s,
 )
-from swarmpy.core.task_life import may_become
-from swarmpy.core.task_step import next_step
+from swarmpy.core.model.task import may_become
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.tell import concerns, of_node, of_service, of_task
+from swarmpy.core.model.events import concerns, of_node, of_service, of_task
 from swarmpy.testing.builders import node, service, service_spec, task
 
 WEB = service("s1", service_spec("web"))

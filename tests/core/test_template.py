@@ -8,7 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.template import FIELDS, FUNCTIONS, check_template, is_template, render, values_of
+from swarmpy.core.container.template import (
+    FIELDS,
+    FUNCTIONS,
+    check_template,
+    is_template,
+    render,
+    values_of,
+)
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 from swarmpy.pb.types_pb2 import Platform

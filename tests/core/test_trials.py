@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.names.book import Book
-from swarmpy.core.routing import Endpoint, Listener
-from swarmpy.core.trials import (
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.network.connectivity import (
     ANY_PORT,
     CALLS_MAX,
     NAMES,
@@ -18,6 +17,7 @@ from swarmpy.core.trials import (
     Trial,
     trials_of,
 )
+from swarmpy.core.network.routing import Endpoint, Listener
 from swarmpy.pb.dispatcher_pb2 import BalancerOptions, Guard, VirtualPort
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import NetworkSpec

@@ -4,11 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.validate import (
-    validate_service,
-    validate_service_update,
-)
-from swarmpy.core.validate_faults import FAULTS_SHOWN
+from swarmpy.core.validation.errors import FAULTS_SHOWN
+from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import (
     BareMode,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.validate import validate_config, validate_service
-from swarmpy.core.validate_files import DATA_MAX_BYTES
+from swarmpy.core.validation.files import DATA_MAX_BYTES
+from swarmpy.core.validation.stack import validate_config, validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ConfigSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference

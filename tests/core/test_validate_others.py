@@ -4,13 +4,13 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.validate import (
+from swarmpy.core.validation.files import DATA_MAX_BYTES
+from swarmpy.core.validation.stack import (
     validate_config,
     validate_network,
     validate_node_update,
     validate_stack,
 )
-from swarmpy.core.validate_files import DATA_MAX_BYTES
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import (

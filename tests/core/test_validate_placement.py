@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.validate import validate_service
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

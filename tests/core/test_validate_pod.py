@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.requests import limits_of, reservations_of
-from swarmpy.core.validate import validate_service
+from swarmpy.core.model.requests import limits_of, reservations_of
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,

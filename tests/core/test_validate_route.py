@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.validate_faults import Faults
-from swarmpy.core.validate_route import check_route
+from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.route import check_route
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_REGEX,

@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from swarmpy.core.actions import AllocateTask, AssignTask
-from swarmpy.core.allocate.homes import Homes
-from swarmpy.core.enforce import takes_tasks
-from swarmpy.core.task_life import is_ended, is_live, keeps_slot, wants_to_run
+from swarmpy.core.allocator.volume_affinity import Homes
+from swarmpy.core.model.actions import AllocateTask, AssignTask
+from swarmpy.core.model.task import is_ended, is_live, keeps_slot, wants_to_run
+from swarmpy.core.orchestrator.enforce import takes_tasks
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.service_rows import set_spec
-from swarmpy.manager.loop import ControlLoop
-from swarmpy.manager.loops.orchestration import ORCHESTRATION_LOOPS
-from swarmpy.manager.perform import perform
-from swarmpy.manager.revisions import record
-from swarmpy.manager.volume_claims import finder
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
+from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.manager.queries.revisions_revisions import record
 from swarmpy.pb.objects_pb2 import Cluster, Event, Node, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (
@@ -38,8 +38,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
-from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 from swarmpy.testing.builders import node, service
 

@@ -14,7 +14,7 @@ from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.join_pb2 import JoinResponse
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 
 ABSENT, OTHER_ABSENT = "203.0.113.7", "203.0.113.8"  # TEST-NET-3 (RFC 5737)
 NODE = Settings(Path("/state"), ABSENT, runtime="process")

@@ -12,16 +12,16 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.consensus_thread import ConsensusThread, StoreAtHome
-from swarmpy.daemon.side_loop import SideLoop
+from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreAtHome
+from swarmpy.daemon.roles.threads import SideLoop
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
-from swarmpy.raft.disk import LocalDisk
 from swarmpy.raft.node import RaftNode
-from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.tls_network import TlsPeerNetwork
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.store.store import Store
 from tests.raft.loopback import LoopbackPort

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_key_file import KeyFiles, RaftKeys, opener
-from swarmpy.daemon.key_duty import KeyDuty
-from swarmpy.daemon.key_source import MadeKey, PassphraseSource
+from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, opener
+from swarmpy.daemon.keys.key_source import MadeKey, PassphraseSource
+from swarmpy.daemon.keys.rewrap import KeyDuty
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Cluster
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.raft.sealing import Sealing
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.sealing import Sealing
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from swarmpy.store.store import Store
 from swarmpy.store.view import View

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon import data_plane
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.data_plane import (
+from swarmpy.daemon.new_node import check_place
+from swarmpy.daemon.roles import data_plane
+from swarmpy.daemon.roles.data_plane import (
     Choice,
     choose,
     claim_kernel,
@@ -21,12 +22,11 @@ from swarmpy.daemon.data_plane import (
     remove_rules,
     written_by,
 )
-from swarmpy.daemon.new_node import check_place
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from tests.dataplane.namespaces import Machine, require_namespaces
 
 
@@ -80,7 +80,7 @@ def test_a_kernel_without_nftables_balances_by_ipvs(
 def test_a_daemon_that_may_not_change_the_network_takes_the_mesh_router(tmp_path: Path) -> None:
     require_namespaces()  # without the right, there is nothing to take away
     script = (
-        "from pathlib import Path; from swarmpy.daemon.data_plane import choose\n"
+        "from pathlib import Path; from swarmpy.daemon.roles.data_plane import choose\n"
         "from swarmpy.daemon.settings import Settings\n"
         f"print(choose(Settings(state_dir=Path({str(tmp_path)!r}), advertise_address='192.0.2.1')))"
     )

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon.farewell import Farewell
-from swarmpy.daemon.known_gossip import NAME, KnownGossip
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.leave_marker import Farewell
+from swarmpy.daemon.roles.known_gossip import NAME, KnownGossip
+from swarmpy.interfaces import GossipPicture, Neighbour
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
@@ -18,8 +19,7 @@ from swarmpy.pb.gossip_pb2 import (
     GossipState,
 )
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.seams import GossipPicture, Neighbour
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.testing.builders import seal
 
 KEY = b"gossip-key-that-no-disk-may-show"

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon.key_choice import KeyWish, chosen, named
-from swarmpy.daemon.key_source import FileSource, KeyringSource, PassphraseSource
+from swarmpy.daemon.keys.key_choice import KeyWish, chosen, named
+from swarmpy.daemon.keys.key_source import FileSource, KeyringSource, PassphraseSource
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.security import kernel_keyring

@@ -8,15 +8,15 @@ import random
 
 import pytest
 
+from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.raft_port import RaftPort
-from swarmpy.daemon.renewal import Renewal
+from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import WrongState
-from swarmpy.manager.join_server import JoinServer
+from swarmpy.manager.auth.join_server import JoinServer
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.dial import hang_up
 from swarmpy.rpc.join_client import rejoin

@@ -6,7 +6,7 @@ import pytest
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, is_member, load, save
 from swarmpy.errors import InvalidInput, StorageCorrupt, WrongState
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 
 
 @pytest.fixture

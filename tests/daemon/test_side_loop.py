@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from swarmpy.daemon.side_loop import POSTS_A_TURN, SideLoop
+from swarmpy.daemon.roles.threads import POSTS_A_TURN, SideLoop
 
 
 @pytest.fixture

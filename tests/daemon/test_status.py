@@ -10,8 +10,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from swarmpy.agent.session_state import SessionState
-from swarmpy.daemon.conditions import Reason, condition
-from swarmpy.daemon.status import NodeStatus
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import NotLeader, SwarmPyError, Unavailable, WrongState
 from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.manager.stopped_clock import StoppedClock

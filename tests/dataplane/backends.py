@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 
 HOST = "127.0.0.1"
 

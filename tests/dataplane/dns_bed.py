@@ -17,7 +17,7 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
-from swarmpy.core.names.book import Book
+from swarmpy.core.dns.zone import Book
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork

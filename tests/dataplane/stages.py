@@ -11,15 +11,15 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from swarmpy.core.affinity import drawn
-from swarmpy.core.protocol import SCTP, TCP, UDP
-from swarmpy.core.routing import Endpoint, Listener, Virtual, VirtualPort
+from swarmpy.core.model.protocol import SCTP, TCP, UDP
+from swarmpy.core.network.routing import Endpoint, Listener, Virtual, VirtualPort
+from swarmpy.core.network.session_affinity import drawn
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.ports import SOCKETS
 from swarmpy.dataplane.mesh.virtual import VirtualMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
-from swarmpy.seams import Clock, DataPlane
+from swarmpy.interfaces import Clock, DataPlane
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from tests.dataplane.backends import HOST, UdpTask, free_port

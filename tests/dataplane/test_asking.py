@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.links import NO_ANSWER, REFUSED
+from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane import asking as module
 from swarmpy.dataplane.asking import ContainersAsking
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import NotFound, Unavailable
-from swarmpy.seams import Place
+from swarmpy.interfaces import Place
 from tests.dataplane.dns_bed import CLIENT, GATEWAY, STRANGER, bed, book, service
 
 ADDRESS = "192.0.2.1"

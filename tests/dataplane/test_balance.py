@@ -4,7 +4,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.network.routing import Endpoint
 from swarmpy.dataplane.mesh.balance import AVOIDED_S, Balancer
 
 

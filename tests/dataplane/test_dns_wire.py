@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.names.book import Book
+from swarmpy.core.dns.zone import Book
 from swarmpy.dataplane.dns.listener import SILENCE_MAX_S
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question, read

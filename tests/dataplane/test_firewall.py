@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.routing import Listener
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.ipvs.chains import chains
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.wanted import Hop, Rules

@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.dual_stack import DualStack
-from swarmpy.core.routing import RoutingTable
+from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.nftables.guards import REMOVAL, guard_commands
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, published, virtual

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from swarmpy.core.affinity import by_client
-from swarmpy.core.routing import Listener, Virtual, VirtualPort
+from swarmpy.core.network.routing import Listener, Virtual, VirtualPort
+from swarmpy.core.network.session_affinity import by_client
 from swarmpy.dataplane.ipvs.chains import CHAIN, chains
 from swarmpy.dataplane.ipvs.services import Front, Service, Step, steps, wanted
 from swarmpy.dataplane.nftables.wanted import Hop, Rules

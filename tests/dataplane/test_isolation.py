@@ -11,7 +11,7 @@ from itertools import repeat
 import pytest
 from structlog.testing import capture_logs
 
-from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.dataplane.nftables import libnftables
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
 from swarmpy.dataplane.overlay.isolation import isolation_fault

@@ -7,7 +7,7 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.network.routing import Endpoint
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from tests.dataplane.backends import HOST, Caller, free_port, table, tcp_task

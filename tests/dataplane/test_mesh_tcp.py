@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.http.proxy_protocol import told
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.network.proxy_protocol import told
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter, attempt, tcp_listener, traffic
 from tests.dataplane.backends import HOST, Caller, free_port, table, tcp_task, who

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 
 import pytest
 
-from swarmpy.core.routing import Endpoint, RoutingTable
+from swarmpy.core.network.routing import Endpoint, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter, udp_listener
 from tests.dataplane.backends import HOST, free_port, table, udp_task

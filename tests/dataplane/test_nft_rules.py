@@ -8,8 +8,8 @@ from fractions import Fraction
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.protocol import PROTOCOLS
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.model.protocol import PROTOCOLS
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
 from swarmpy.dataplane.nftables.rules import changes, whole
 from swarmpy.dataplane.nftables.skeleton import Options, skeleton
 from swarmpy.dataplane.nftables.spread import DRAWS

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.overlay import OverlayNetwork
+from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.dataplane.overlay.namespace import DIRECTORY
 from swarmpy.dataplane.overlay.probe import vxlan_fault
 from swarmpy.dataplane.overlay.vxlan import LOOK_AGAIN_S
-from swarmpy.seams import Bridge
+from swarmpy.interfaces import Bridge
 from swarmpy.testing.conformance.overlay import PEERS, network
 from tests.machine import ip, vxlan_overlay
 from tests.manager.hand_clock import HandClock

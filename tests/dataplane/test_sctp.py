@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.protocol import SCTP, TCP
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, VirtualPort
+from swarmpy.core.model.protocol import SCTP, TCP
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, VirtualPort
 from swarmpy.dataplane.nftables.sctp_ports import SctpPorts
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import loopback, machines

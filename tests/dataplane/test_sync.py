@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routing import Endpoint, Listener
+from swarmpy.core.network.routing import Endpoint, Listener
 from swarmpy.dataplane.sync import Ports, difference
 
 endpoints = st.builds(

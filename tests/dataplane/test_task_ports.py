@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.routing import Listener
-from swarmpy.core.task_ports import LocalPort, NodePort, Peer, TaskPorts
+from swarmpy.core.network.routing import Listener
+from swarmpy.core.network.task_ports import LocalPort, NodePort, Peer, TaskPorts
 from swarmpy.dataplane.nftables.kernel import Kernel
 from swarmpy.dataplane.nftables.wanted import Hop, Rules
 from swarmpy.dataplane.overlay.namespace import inside

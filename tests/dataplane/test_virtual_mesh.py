@@ -10,8 +10,8 @@ from itertools import count, product
 
 import pytest
 
-from swarmpy.core.protocol import TCP, UDP
-from swarmpy.core.routing import Listener, RoutingTable, VirtualPort
+from swarmpy.core.model.protocol import TCP, UDP
+from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
 from swarmpy.dataplane.mesh.callers import STRANGERS_MAX, Callers
 from swarmpy.dataplane.mesh.virtual import KEEP_EVERY_S
 from swarmpy.dataplane.overlay.namespace import DIRECTORY

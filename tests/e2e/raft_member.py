@@ -9,14 +9,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.interfaces import StateMachine
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft.disk import LocalDisk
 from swarmpy.raft.node import RaftNode
-from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.tls_network import TlsPeerNetwork
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
-from swarmpy.seams import StateMachine
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.data_keys import KEY_BYTES, DataKeys
 from swarmpy.security.node_identity import NodeIdentity

@@ -1,6 +1,6 @@
 """Role x API x operation x namespace against a real daemon, with impersonation and the audit log.
 
-docs/security.md has the same table.
+docs/operations/security.md has the same table.
 """
 
 import http.client
@@ -15,7 +15,7 @@ from websockets.sync.client import connect
 
 from swarmpy import SyncClient
 from swarmpy.errors import PermissionDenied
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.control_pb2 import ObjectName

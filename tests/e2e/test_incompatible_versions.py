@@ -16,7 +16,7 @@ def future(tmp_path_factory):
     """Return the environment for a copy of today's code with only Raft and gossip version 9."""
     tree = tmp_path_factory.mktemp("future")
     shutil.copytree(ROOT / "swarmpy", tree / "swarmpy")
-    table = tree / "swarmpy/core/protocol_versions.py"
+    table = tree / "swarmpy/core/cluster/protocol_versions.py"
     text, count = re.subn(
         r"(RAFT|GOSSIP): VersionRange\(\d+, \d+\)", r"\1: VersionRange(9, 9)", table.read_text()
     )

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.core.dual_stack import DualStack
+from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.pb.objects_pb2 import Network
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host

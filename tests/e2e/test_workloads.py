@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.core.task_life import counts_for_service
+from swarmpy.core.model.task import counts_for_service
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.facade.carry_over import carry_over
+from swarmpy.kubernetes.update.carry_over import carry_over
 from swarmpy.pb.specs_pb2 import ContainerSpec, ReplicatedMode, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import UpdateConfig
 

@@ -7,9 +7,9 @@ import random
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-from swarmpy.core.gossip.events import Event, MemberDead
-from swarmpy.core.gossip.outbox import Datagram, StreamRequest
 from swarmpy.gossip.member import Member
+from swarmpy.gossip.swim.events import Event, MemberDead
+from swarmpy.gossip.swim.outbox import Datagram, StreamRequest
 from swarmpy.gossip.wire import Wire
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,

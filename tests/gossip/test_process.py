@@ -15,17 +15,17 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.gossip_keys import due_at_ms, next_ring
+from swarmpy.core.cluster.keyring import due_at_ms, next_ring
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.gossip.child import child
 from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.neighbours import Place, ProcessNeighbours
+from swarmpy.interfaces import GossipPicture
 from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipStart
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipMember
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, GossipKey, GossipKeyRing
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.seams import GossipPicture
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.testing.conformance.neighbours import endpoint
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
@@ -90,7 +90,14 @@ def test_it_loads_neither_grpc_nor_the_store_nor_an_engine() -> None:
     code = "import sys, swarmpy.gossip.process; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     loaded = set(done.stdout.split())
-    heavy = ("grpc", "docker", "structlog", "swarmpy.store", "swarmpy.seams", "cryptography.x509")
+    heavy = (
+        "grpc",
+        "docker",
+        "structlog",
+        "swarmpy.store",
+        "swarmpy.interfaces",
+        "cryptography.x509",
+    )
     assert [name for name in heavy if name in loaded] == []
 
 

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from swarmpy.core.gossip.events import (
+from swarmpy.gossip.report import ENTRIES_A_PIECE, LOOK_AGAIN_S, Report
+from swarmpy.gossip.seen import Seen
+from swarmpy.gossip.swim.events import (
     EndpointChanged,
     EndpointGone,
     EndpointHidden,
     MemberDead,
     MemberJoined,
 )
-from swarmpy.core.gossip.gossip import MemberView
-from swarmpy.gossip.report import ENTRIES_A_PIECE, LOOK_AGAIN_S, Report
-from swarmpy.gossip.seen import Seen
+from swarmpy.gossip.swim.gossip import MemberView
+from swarmpy.interfaces import GossipPicture
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
     GossipEndpoint,
     GossipMember,
 )
-from swarmpy.seams import GossipPicture
 from tests.gossip.fake_core import FakeCore
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.replay import WIDTH, ReplayWindow
+from swarmpy.core.network.replay import WIDTH, ReplayWindow
 from swarmpy.errors import InvalidInput
 from swarmpy.gossip.rate import Rate
 from swarmpy.gossip.wire import (

@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from swarmpy.core.protocol import SCTP, TCP, UDP
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.model.protocol import SCTP, TCP, UDP
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.chains import CHAIN
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.protocol import SCTP
-from swarmpy.core.routing import RoutingTable
+from swarmpy.core.model.protocol import SCTP
+from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.mesh.ports import SOCKETS
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.pb.types_pb2 import PROTOCOL_SCTP

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 
 from swarmpy.dataplane.overlay.wireguard import CARRIERS, KernelWireGuard, WireGuardProgram
-from swarmpy.seams import Bridge
+from swarmpy.interfaces import Bridge
 from tests.dataplane.wireguard.machines import two_machines
 
 CANARY = b"nobody else reads this"

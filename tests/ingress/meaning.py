@@ -9,9 +9,9 @@ from functools import lru_cache
 
 import h11
 
-from swarmpy.core.http.forwarded import Forwarded
-from swarmpy.core.http.inbound import Inbound
-from swarmpy.core.http.malformed import Malformed
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.ingress.http1.request_parser import Inbound
 
 
 @dataclass

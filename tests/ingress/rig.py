@@ -8,14 +8,14 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 
-from swarmpy.core.http.change import change
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.ingress.table_diff import change
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.certificates import Certificates
 from swarmpy.ingress.worker.listener import Door, Listener
 from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.router import Router
-from swarmpy.ingress.worker.site import Site
+from swarmpy.ingress.worker.state import Site
 from swarmpy.pb.http_pb2 import (
     BackendPolicy,
     HttpFilter,

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.http.inbound import Inbound
-from swarmpy.ingress.worker.backend import Upstream
-from swarmpy.ingress.worker.client import Client
+from swarmpy.ingress.http1.downstream import Client
+from swarmpy.ingress.http1.request_parser import Inbound
+from swarmpy.ingress.http1.upstream import Upstream
 from swarmpy.ingress.worker.listener import Door
 from tests.ingress.backend import Seen, backend, echo
 from tests.ingress.rig import LAST, PATIENCE_S, Planted, read_all, rig, table
@@ -68,7 +68,7 @@ def test_a_request_whose_answer_meets_it_is_asked_again(monkeypatch: pytest.Monk
     ("owner", "name"), [(Door, "welcome"), (Client, "send"), (Client, "on_deadline")]
 )
 def test_the_next_client_is_served(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> None:
-    monkeypatch.setattr("swarmpy.ingress.worker.client.IDLE_S", 0)
+    monkeypatch.setattr("swarmpy.ingress.http1.downstream.IDLE_S", 0)
     with backend() as task, rig(table(task.port)) as router:
         plant(monkeypatch, owner, name)
         router.say(LAST.replace(b"close", b"keep-alive"))

@@ -17,7 +17,7 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.exceptions import H2Error
 
-from swarmpy.core.http.change import change
+from swarmpy.ingress.table_diff import change
 from swarmpy.pb.http_pb2 import HTTP_VERSION_1, HTTP_VERSION_2, BackendPolicy
 from tests.ingress.rig import LAST, NEVER, Rig, table
 

@@ -9,9 +9,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from swarmpy.ingress.worker import backend as to_task
-from swarmpy.ingress.worker import client as from_client
-from swarmpy.ingress.worker import http2_client
+from swarmpy.ingress.http1 import downstream as from_client
+from swarmpy.ingress.http1 import upstream as to_task
+from swarmpy.ingress.http2 import downstream
 from swarmpy.pb.http_pb2 import BackendPolicy
 from tests.ingress.backend import Seen, backend, echo
 from tests.ingress.http2 import Http2
@@ -137,8 +137,8 @@ def test_events_and_tunnels_last_for_as_long_as_something_is_said(
 def test_a_stream_whose_client_takes_nothing_frees_its_task(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(http2_client, "STALL_S", 0.2)
-    monkeypatch.setattr(http2_client, "ROOM_S", 0.2)
+    monkeypatch.setattr(downstream, "STALL_S", 0.2)
+    monkeypatch.setattr(downstream, "ROOM_S", 0.2)
     is_free = threading.Event()
 
     def endless(_seen: Seen, sock: socket.socket) -> bool:

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.http.answer import read_answer
-from swarmpy.core.http.malformed import Malformed
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.ingress.http1.response import read_answer
 from tests.ingress.backend import Backend, backend
 from tests.ingress.meaning import check
 from tests.ingress.rig import Rig, rig, table

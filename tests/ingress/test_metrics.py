@@ -7,7 +7,7 @@ import urllib.request
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from swarmpy.daemon.metrics_port import serve_metrics
+from swarmpy.daemon.roles.metrics_port import serve_metrics
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.stages import real
 from tests.ingress.tasks import free_port

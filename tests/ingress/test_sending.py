@@ -6,8 +6,8 @@ import socket
 import threading
 from collections import Counter
 
-from swarmpy.core.http.proxy_protocol import told
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.network.proxy_protocol import told
+from swarmpy.core.routes.table import IngressTable
 from swarmpy.pb.http_pb2 import (
     BackendPolicy,
     HttpMatch,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from swarmpy.core.http.change import change
-from swarmpy.core.http.table import IngressTable
-from swarmpy.ingress.worker.site import Site
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.ingress.table_diff import change
+from swarmpy.ingress.worker.state import Site
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_REGEX,
     HttpMatch,

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Coroutine
 from typing import Any
 
 from swarmpy.errors import SwarmPyError
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.agents import Agents
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     Heartbeat,

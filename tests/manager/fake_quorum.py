@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 
 from swarmpy.errors import NotLeader, OutcomeUnknown
-from swarmpy.seams import Leadership, StateMachine
+from swarmpy.interfaces import Leadership, StateMachine
 
 
 class FakeQuorum:

@@ -7,16 +7,16 @@ from collections.abc import Iterable
 from typing import Any
 
 from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
 from swarmpy.manager.api.nodes import Nodes
 from swarmpy.manager.bootstrap import bootstrap_cluster
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.peer import Peer
-from swarmpy.seams import Clock
 from swarmpy.security.certificates import Authority
 from swarmpy.store.store import Store
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours

@@ -7,7 +7,7 @@ import yaml
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.manager.two_managers import two_managers

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
-from swarmpy.core.access import USER
+from swarmpy.core.auth.rbac import USER
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.access_pb2 import (

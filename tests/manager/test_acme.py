@@ -10,13 +10,13 @@ import pytest
 from acme.messages import OrderResource
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from swarmpy.core.http.change import change
-from swarmpy.core.http.table import IngressTable, ingress_table
+from swarmpy.core.routes.table import IngressTable, ingress_table
 from swarmpy.errors import Unavailable
-from swarmpy.manager.acme import AcmeAccount, Order
-from swarmpy.manager.acme_certificates import AcmeCertificates
+from swarmpy.ingress.table_diff import change
+from swarmpy.manager.certs.acme import AcmeAccount, Order
+from swarmpy.manager.certs.acme_certificates import AcmeCertificates
 from swarmpy.manager.dispatcher.certificates import server_certificates
-from swarmpy.manager.route_troubles import troubles_of
+from swarmpy.manager.queries.route_status import troubles_of
 from swarmpy.pb.http_pb2 import RouteTls, ServerCertificate
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.security.host_certificate import challenge_certificate, read_host_certificate

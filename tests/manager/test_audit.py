@@ -4,7 +4,7 @@ import pytest
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from swarmpy.core import audit
+from swarmpy.core.auth import audit
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb import control_pb2
 from swarmpy.pb.access_pb2 import AccessQuestion

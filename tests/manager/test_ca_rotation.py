@@ -6,19 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.ca_rotation import advance, pending_nodes, required_state, trusted_roots
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
-from swarmpy.daemon.self_signing import sign_from_state
+from swarmpy.core.auth.ca_rotation import advance, pending_nodes, required_state, trusted_roots
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
-from swarmpy.manager.api.accounts import Accounts
+from swarmpy.manager.api.auth import Accounts
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.tokens import Tokens
-from swarmpy.manager.ca_rotation import CaRotationDuty
-from swarmpy.manager.credential_check import require_valid
+from swarmpy.manager.auth.credential_check import require_valid
+from swarmpy.manager.auth.join import Enrollment, sign
+from swarmpy.manager.auth.join_server import JoinServer
+from swarmpy.manager.certs.ca_rotation import CaRotationDuty
+from swarmpy.manager.certs.host_certificates import HostCertificates
 from swarmpy.manager.dispatcher.membership import Membership
-from swarmpy.manager.enroll import Enrollment, sign
-from swarmpy.manager.host_certificates import HostCertificates
-from swarmpy.manager.join_server import JoinServer
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest, ReportCaRequest
 from swarmpy.pb.join_pb2 import JoinRequest

@@ -6,7 +6,7 @@ import asyncio
 
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.lead import LOOPS, Lead
+from swarmpy.manager.leader import LOOPS, Lead
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackRequest, ScaleServiceRequest
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -4,11 +4,11 @@ from collections import Counter
 
 from google.protobuf import descriptor_pb2, descriptor_pool
 
-from swarmpy.manager.authorization.admission import TABLES
-from swarmpy.manager.authorization.exempt import ADMINISTRATORS_ONLY, EXEMPT
-from swarmpy.manager.authorization.rules import COVERED, RULES
-from swarmpy.manager.needs import NEEDS
-from swarmpy.manager.serving import Method
+from swarmpy.manager.auth.admission import TABLES
+from swarmpy.manager.auth.exempt import ADMINISTRATORS_ONLY, EXEMPT
+from swarmpy.manager.auth.rbac import NEEDS
+from swarmpy.manager.auth.rules import COVERED, RULES
+from swarmpy.manager.server import Method
 from swarmpy.pb import control_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.tidy.test_tree import ROOT
@@ -45,7 +45,7 @@ def writable_fields(pool=control_pb2.DESCRIPTOR.pool):
 
 def test_every_writable_field_has_a_rule_or_an_exemption():
     missing = sorted(writable_fields() - LISTED)
-    assert missing == [], "add each to manager/authorization/rules.py or exempt.py"
+    assert missing == [], "add each to manager/auth/rules.py or exempt.py"
 
 
 def test_every_listed_field_exists_and_is_listed_once():

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.statuses import write_status
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     RollbackServiceRequest,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest

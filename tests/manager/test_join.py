@@ -10,11 +10,12 @@ import grpc
 import pytest
 
 from swarmpy.errors import InvalidInput, PermissionDenied, TokenRefused, Unavailable, WrongState
+from swarmpy.interfaces import RpcServer
 from swarmpy.manager.api.tokens import Tokens
+from swarmpy.manager.auth.join import Enrollment
+from swarmpy.manager.auth.join_server import FAILURES_ALLOWED, JoinServer
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.membership import Membership
-from swarmpy.manager.enroll import Enrollment
-from swarmpy.manager.join_server import FAILURES_ALLOWED, JoinServer
-from swarmpy.manager.seat import Seat
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.control_pb2 import CreateTokenRequest
 from swarmpy.pb.dispatcher_pb2 import JoinQuorumRequest, RenewCertificateRequest
@@ -22,7 +23,6 @@ from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_UNKNOWN, NodeRole
 from swarmpy.rpc.frames import read_frame, write_frame
-from swarmpy.seams import RpcServer
 from swarmpy.security.certificates import new_key_and_csr, read_certificate, subject_of
 from swarmpy.security.tokens import Token, parse
 from swarmpy.testing import builders

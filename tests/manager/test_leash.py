@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from swarmpy.errors import NotFound, NotLeader, WrongState
-from swarmpy.manager.leash import Leash, Leashes, until_first_ends
+from swarmpy.manager.cancel_scope import Leash, Leashes, until_first_ends
 from tests.manager.stopped_clock import settle
 
 

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from swarmpy.core.actions import CreateTask, Decision, SetDesiredState
+from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
 from swarmpy.errors import Conflict, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.ids import IdSource
-from swarmpy.manager.loop import ALARMS_KEPT, ControlLoop
+from swarmpy.manager.controllers.base import ALARMS_KEPT, ControlLoop
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE
 from swarmpy.store.store import Store
 from swarmpy.store.view import View

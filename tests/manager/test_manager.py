@@ -10,19 +10,19 @@ from collections.abc import AsyncIterator, Iterable
 
 import pytest
 
-from swarmpy.core.actions import Decision
+from swarmpy.core.model.actions import Decision
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.nouns import control_parts
+from swarmpy.manager.auth.expired_tokens import KEPT_MS, ExpiredTokens
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.dispatcher.agents import Agents
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import Streams
-from swarmpy.manager.expired_tokens import KEPT_MS, ExpiredTokens
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.loop import ControlLoop
+from swarmpy.manager.leader import Lead
 from swarmpy.manager.manager import RETRY_FIRST_S, Manager
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import methods, snake
+from swarmpy.manager.server import methods, snake
 from swarmpy.pb import control_pb2, dispatcher_pb2
 from swarmpy.pb.objects_pb2 import JoinToken
 from swarmpy.store.view import View

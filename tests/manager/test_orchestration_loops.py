@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.task_life import is_live
-from swarmpy.manager.loops.orchestration import ORCHESTRATION_LOOPS
+from swarmpy.core.model.task import is_live
+from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     AVAILABILITY_DRAIN,

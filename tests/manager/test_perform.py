@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from swarmpy.core.actions import (
+from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
     AllocatePorts,
@@ -24,10 +24,10 @@ from swarmpy.core.actions import (
     SetRollout,
     StartAt,
 )
-from swarmpy.core.tell import Tell
+from swarmpy.core.model.events import Tell
 from swarmpy.errors import NotFound
 from swarmpy.ids import IdSource
-from swarmpy.manager.perform import perform
+from swarmpy.manager.controllers.apply_actions import perform
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLING_BACK,
     Event,
@@ -49,8 +49,8 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 from swarmpy.store.apply import runs_of
-from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
+from swarmpy.store.transaction import Editor
 from swarmpy.testing.builders import service, service_spec, task, task_spec
 from tests.manager.hand_clock import HandClock
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from swarmpy.core.new_task import new_task, successor
-from swarmpy.core.pod_security import ENFORCE_LABEL, LABEL_PREFIX, WARN_LABEL
-from swarmpy.daemon.pod_security_check import unconfined_accounts
+from swarmpy.core.auth.pod_security import ENFORCE_LABEL, LABEL_PREFIX, WARN_LABEL
+from swarmpy.core.orchestrator.task_factory import new_task, successor
+from swarmpy.daemon.diagnostics.cluster_checks import unconfined_accounts
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.specs_pb2 import ClusterSpec, StackSpec
 from swarmpy.rpc import call_warnings

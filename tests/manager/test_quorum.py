@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import WrongState
-from swarmpy.manager.quorum import QuorumDuty, survives
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.quorum import QuorumDuty, survives
 from swarmpy.pb.control_pb2 import RemoveNodeRequest, UpdateNodeRequest
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,

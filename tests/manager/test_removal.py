@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.gossip_keys import first_ring
+from swarmpy.core.cluster.keyring import first_ring
 from swarmpy.manager.removal import REMOVED_MAX, remember_removed
 from swarmpy.pb.objects_pb2 import Cluster
 

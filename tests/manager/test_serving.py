@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from swarmpy.manager.serving import Caller, whole_stream
+from swarmpy.manager.server import Caller, whole_stream
 from tests.manager.stopped_clock import settle
 
 

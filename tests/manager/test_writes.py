@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.errors import AlreadyExists, OutcomeUnknown
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.one_manager import leading_seat
 

@@ -14,9 +14,10 @@ import grpc
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ids import IdSource
+from swarmpy.interfaces import RpcServer
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
-from swarmpy.manager.serving import Context
+from swarmpy.manager.server import Context
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.control_pb2_grpc import ControlStub
@@ -26,7 +27,6 @@ from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.error_interceptor import ErrorsOnTheWire
 from swarmpy.rpc.peer import LOCAL, Peer, account_peer
-from swarmpy.seams import RpcServer
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours

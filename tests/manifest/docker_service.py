@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 
-from swarmpy.core.protocol import PROTOCOLS
-from swarmpy.manifest.compose.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
-from swarmpy.manifest.compose.mounts import TYPES
-from swarmpy.manifest.compose.ports import MODES
+from swarmpy.core.model.protocol import PROTOCOLS
+from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
+from swarmpy.manifest.compose.service.mounts import TYPES
+from swarmpy.manifest.compose.service.ports import MODES
 from swarmpy.pb.specs_pb2 import (
     ContainerSpec,
     DnsOptions,

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.image_build import use
+from swarmpy.core.container.image_build import use
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.load import LoadedStack, load_stack
-from swarmpy.runtime.image_build import build_argv
+from swarmpy.runtime.docker.build import build_argv
 
 WHOLE = """
 services:

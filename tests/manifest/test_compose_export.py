@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.spec_diff import differences
+from swarmpy.core.stack.spec_diff import differences
 from swarmpy.manifest.export.stack import written_stack
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.validate import validate_stack
+from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.runtime.container_config import plan_container
+from swarmpy.runtime.docker.config import plan_container
 
 
 def load(tmp_path: Path, fields: str, rest: str = "") -> LoadedStack:

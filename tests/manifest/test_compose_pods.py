@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.validate import validate_service
+from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidManifest
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,

@@ -8,10 +8,10 @@ import random
 import pytest
 import yaml
 
-from swarmpy.core.template import render
+from swarmpy.core.container.template import render
 from swarmpy.errors import InvalidManifest
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manifest.dotenv import read_dotenv, read_raw
-from swarmpy.manifest.kubernetes.load import load_objects
 from swarmpy.manifest.load import load_stack
 from tests.manifest.random_strings import random_strings
 

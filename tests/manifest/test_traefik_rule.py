@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.http.matcher import Matcher
-from swarmpy.core.http.rule import Rule
+from swarmpy.core.routes.matcher import Matcher
+from swarmpy.core.routes.rule import Rule
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.traefik.rule import read_rule
 

@@ -17,8 +17,8 @@ from swarmpy.pb.raft_pb2 import (
     RaftVoteReply,
     RaftVoteRequest,
 )
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.node import RaftNode
+from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import run

@@ -17,13 +17,13 @@ from pathlib import Path
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftEntry, RaftRecord, RaftSnapshotHeader
-from swarmpy.raft.commands import Voter, encode_members, membership
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.raft.log import RaftLog
-from swarmpy.raft.sealing import Sealing
-from swarmpy.raft.segments import Segments
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.commands import Voter, encode_members, membership
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.segments import Segments
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
 
 GOLDEN = Path(__file__).parent / "golden"

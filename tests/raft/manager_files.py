@@ -18,15 +18,15 @@ from pathlib import Path
 
 import google_crc32c
 
-from swarmpy.raft.commands import NO_OP_COMMAND
-from swarmpy.raft.file_header import read_header
-from swarmpy.raft.log import RaftLog
-from swarmpy.raft.records import HEAD_BYTES, Record, whole_records
-from swarmpy.raft.recovery import recover
-from swarmpy.raft.sealing import Sealing
-from swarmpy.raft.segments import Segments
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.commands import NO_OP_COMMAND
+from swarmpy.raft.storage.file_header import read_header
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.records import HEAD_BYTES, Record, whole_records
+from swarmpy.raft.storage.recovery import recover
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.storage.segments import Segments
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk

@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.raft.append import Append, where_to_go_on, without_truncation
-from swarmpy.raft.commands import Entry
-from swarmpy.raft.log import RaftLog
-from swarmpy.raft.segments import Segments
+from swarmpy.raft.storage.commands import Entry
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.segments import Segments
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop

@@ -16,9 +16,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from swarmpy.errors import StorageCorrupt
-from swarmpy.raft.file_header import read_header
-from swarmpy.raft.records import HEAD_BYTES, Kind, frame
-from swarmpy.raft.sealing import Sealing
+from swarmpy.raft.storage.file_header import read_header
+from swarmpy.raft.storage.records import HEAD_BYTES, Kind, frame
+from swarmpy.raft.storage.sealing import Sealing
 from swarmpy.security.data_keys import DataKeys
 from tests.raft.make_golden import version_1
 from tests.raft.manager_files import (

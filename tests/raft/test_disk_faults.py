@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from swarmpy.errors import StorageCorrupt, StorageFull
-from swarmpy.raft.records import Kind, frame
-from swarmpy.raft.sealing import FileSeal
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage.records import Kind, frame
+from swarmpy.raft.storage.sealing import FileSeal
 from tests.raft.cluster import DIRECTORY, NOTHING_AHEAD, SMALL, Cluster, Manager, simulate
 
 

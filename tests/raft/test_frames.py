@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from swarmpy.pb.raft_pb2 import RaftAppend, RaftFrame, RaftRun
 from swarmpy.raft.append import Append
-from swarmpy.raft.commands import Voter, membership
 from swarmpy.raft.commit import quorum_index, quorum_size
-from swarmpy.raft.frames import encode_append, parse
+from swarmpy.raft.storage.commands import Voter, membership
+from swarmpy.raft.transport.frames import encode_append, parse
 
 
 @given(st.binary(max_size=300))

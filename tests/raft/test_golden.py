@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.raft.disk import LocalDisk
-from swarmpy.raft.log import FIRST, RaftLog
-from swarmpy.raft.recovery import recover
-from swarmpy.raft.segments import Segments
-from swarmpy.raft.snapshot_file import Snapshot
-from swarmpy.raft.snapshots import SnapshotStore
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.raft.storage.log import FIRST, RaftLog
+from swarmpy.raft.storage.recovery import recover
+from swarmpy.raft.storage.segments import Segments
+from swarmpy.raft.storage.snapshot_file import Snapshot
+from swarmpy.raft.storage.snapshots import SnapshotStore
 from tests.raft.make_golden import ENTRIES, GOLDEN, MEMBERS, STATE, golden_sealing, make
 
 VERSIONS = ["version-1", "version-2", "version-3"]

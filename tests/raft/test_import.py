@@ -8,7 +8,7 @@ import sys
 
 def test_the_socket_module_is_as_it_was() -> None:
     program = (
-        "import socket, swarmpy.raft.adapter; "
+        "import socket, swarmpy.raft.pysyncobj_adapter; "
         "print(socket.inet_ntop(socket.AF_INET, bytes([10, 0, 0, 1])))"
     )
     done = subprocess.run(

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.raft.disk import LocalAppendFile, LocalDisk
-from swarmpy.raft.kernel_sync import KernelSync
+from swarmpy.raft.storage.disk import LocalAppendFile, LocalDisk
+from swarmpy.raft.storage.kernel_sync import KernelSync
 
 
 @pytest.fixture

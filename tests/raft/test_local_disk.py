@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 
 
 @contextmanager

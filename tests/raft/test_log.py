@@ -11,9 +11,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.errors import StorageCorrupt
-from swarmpy.raft.commands import Voter, membership
-from swarmpy.raft.log import RaftLog
-from swarmpy.raft.records import (
+from swarmpy.raft.storage.commands import Voter, membership
+from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.records import (
     HEAD_BYTES,
     Kind,
     frame,
@@ -22,8 +22,8 @@ from swarmpy.raft.records import (
     was_durable,
     whole_records,
 )
-from swarmpy.raft.sealing import TAG_BYTES, FileSeal
-from swarmpy.raft.segments import Segments
+from swarmpy.raft.storage.sealing import TAG_BYTES, FileSeal
+from swarmpy.raft.storage.segments import Segments
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.errors import InvalidInput, NotLeader, OutcomeUnknown, Unavailable
+from swarmpy.interfaces import Leadership
 from swarmpy.raft.append import Append
-from swarmpy.raft.frames import encode_append
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.seams import Leadership
+from swarmpy.raft.transport.frames import encode_append
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, simulate
 from tests.raft.lone import Lone, alone
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from swarmpy.errors import StorageCorrupt
-from swarmpy.raft.commands import Voter, addresses_of
-from swarmpy.raft.offline import Offline
-from swarmpy.raft.snapshot_file import Snapshot
+from swarmpy.raft.storage.commands import Voter, addresses_of
+from swarmpy.raft.storage.offline import Offline
+from swarmpy.raft.storage.snapshot_file import Snapshot
 from tests.raft.cluster import DIRECTORY, Cluster, Manager, Words, make_sealing, simulate
 
 

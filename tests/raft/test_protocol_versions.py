@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 import pytest
 from structlog.testing import capture_logs
 
-from swarmpy.core.protocol_versions import VersionRange
+from swarmpy.core.cluster.protocol_versions import VersionRange
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft import tls_network
-from swarmpy.raft.tls_network import TlsPeerNetwork
+from swarmpy.raft.transport import tls_network
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
 from tests.rpc.open_port import opened
 from tests.security.certificate_makers import node

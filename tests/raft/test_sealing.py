@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.raft.file_header import make_header, read_header
-from swarmpy.raft.records import Kind, frame, whole_records
-from swarmpy.raft.sealing import FileSeal
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage.file_header import make_header, read_header
+from swarmpy.raft.storage.records import Kind, frame, whole_records
+from swarmpy.raft.storage.sealing import FileSeal
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import (
     DIRECTORY,

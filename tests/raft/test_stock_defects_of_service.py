@@ -17,8 +17,8 @@ import pytest
 from pysyncobj.tcp_connection import TcpConnection
 
 from swarmpy.errors import InvalidInput, NotLeader, OutcomeUnknown
-from swarmpy.raft.peer_link import PeerLink
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.transport.peer_link import PeerLink
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.memory_network import MemoryNetwork
 from swarmpy.testing.memory_peers import MemoryPeerNetwork

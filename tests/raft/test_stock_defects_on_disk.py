@@ -16,7 +16,7 @@ import pytest
 from pysyncobj.journal import FileJournal
 
 from swarmpy.errors import OutcomeUnknown, StorageCorrupt
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import DIRECTORY, Cluster, simulate
 from tests.raft.lone import Lone, alone

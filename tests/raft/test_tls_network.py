@@ -10,9 +10,9 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
-from swarmpy.raft import tls_network
-from swarmpy.raft.peer_link import LENGTH, QUEUE_MAX_BYTES
-from swarmpy.raft.tls_network import TlsPeerNetwork
+from swarmpy.raft.transport import tls_network
+from swarmpy.raft.transport.peer_link import LENGTH, QUEUE_MAX_BYTES
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.dial import hang_up
 from swarmpy.rpc.stream_pair import streams_of
 from tests.raft.loopback import LoopbackPort

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.pb.raft_pb2 import RaftSnapshotChunk, RaftSnapshotHeader
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.raft.snapshot_file import StoredSnapshot
+from swarmpy.raft.storage.snapshot_file import StoredSnapshot
 from swarmpy.raft.transfer import Incoming, Outgoing
 from tests.raft.cluster import Cluster, Manager, simulate
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 
 from swarmpy.pb.dispatcher_pb2 import ProbeTarget
-from swarmpy.rpc.ways import MachineWays
+from swarmpy.rpc.path_probe import MachineWays
 
 
 async def test_a_port_that_is_open_takes_a_moment() -> None:

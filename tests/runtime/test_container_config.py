@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Bridge
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
@@ -20,10 +21,9 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.container_config import container_name, plan_container
-from swarmpy.runtime.network_config import network_body, short_name
+from swarmpy.runtime.docker.config import container_name, plan_container
+from swarmpy.runtime.docker.network_config import network_body, short_name
 from swarmpy.runtime.task_files import KeptFile
-from swarmpy.seams import Bridge
 
 
 def task(**fields: Any) -> Task:

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 from docker import APIClient
 
-from swarmpy.core.container import Container
+from swarmpy.core.container.state import Container
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Config, Network, NetworkAddress, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, TaskSpec
@@ -26,8 +27,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 from tests.dataplane.backends import free_port
 

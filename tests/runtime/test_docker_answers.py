@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.container import Exit
-from swarmpy.runtime.docker_frames import Frames, Lines, Plain, milliseconds
-from swarmpy.runtime.docker_state import container_of
-from swarmpy.runtime.docker_usage import usage_of
-from swarmpy.seams import Usage
+from swarmpy.core.container.state import Exit
+from swarmpy.interfaces import Usage
+from swarmpy.runtime.docker.docker_usage import usage_of
+from swarmpy.runtime.docker.logs import Frames, Lines, Plain, milliseconds
+from swarmpy.runtime.docker.state import container_of
 
 AT = b"2026-11-24T04:15:03.123456789Z "
 NEVER = "0001-01-01T00:00:00Z"

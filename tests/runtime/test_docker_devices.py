@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from docker import APIClient
 
-from swarmpy.core.exit_words import how_it_ended
+from swarmpy.core.container.exit_words import how_it_ended
 from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, DeviceRequest, TaskSpec
 from swarmpy.pb.types_pb2 import Resources
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 
 pytestmark = pytest.mark.engine

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.runtime.docker import DockerRuntime
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.runtime.kernel_log import has_oom_kill
 
 CONTAINER = "c" * 64

@@ -7,11 +7,11 @@ from docker import APIClient
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.testing.conformance.runtime import options
 from tests.conformance.conftest import IMAGE
 

@@ -7,7 +7,7 @@ import pytest
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, DnsOptions, HostOptions, TaskSpec, Ulimit
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_TMPFS, Mount
-from swarmpy.runtime.docker import DockerRuntime
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 from tests.runtime.test_docker_devices import end_of, lines
 from tests.runtime.test_docker_pods import say, up

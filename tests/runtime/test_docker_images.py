@@ -13,11 +13,11 @@ from docker import APIClient
 from docker.errors import ImageNotFound
 
 from swarmpy.errors import ImageMissing
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 from tests.registry import Registry, serving
 

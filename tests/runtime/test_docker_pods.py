@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 from docker import APIClient
 
-from swarmpy.core.pod import SANDBOX
+from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, TaskSpec
@@ -21,8 +22,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.docker import DockerRuntime
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 
 pytestmark = pytest.mark.engine

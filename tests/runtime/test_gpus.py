@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.pod import SANDBOX
+from swarmpy.core.model.pod import SANDBOX
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.runtime.docker_gpus import taken
+from swarmpy.runtime.docker.gpus import taken
 
 
 def listed(task: str, state: str, gpus: str = "", container: str = "") -> dict[str, Any]:

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from docker import APIClient
 
-from swarmpy.core.image_build import ImageBuild
+from swarmpy.core.container.image_build import ImageBuild
 from swarmpy.errors import ImageMissing
-from swarmpy.runtime.image_build import build_image
+from swarmpy.runtime.docker.build import build_image
 
 pytestmark = pytest.mark.engine
 

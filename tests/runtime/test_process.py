@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.container import Container
+from swarmpy.core.container.state import Container
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec, TaskSpec
@@ -27,10 +28,9 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.process import ProcessRuntime
-from swarmpy.runtime.process_table import is_alive
-from swarmpy.runtime.task_directory import TaskDirectory
-from swarmpy.seams import Dependencies
+from swarmpy.runtime.process.process_table import is_alive
+from swarmpy.runtime.process.runtime import ProcessRuntime
+from swarmpy.runtime.process.task_directory import TaskDirectory
 from tests.dataplane.backends import free_port
 
 NOTHING = Dependencies({}, {}, {})

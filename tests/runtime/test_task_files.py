@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.shown_files import MODE
+from swarmpy.core.container.projected_files import MODE
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 from swarmpy.runtime.task_files import is_memory, keep_files, refresh_files
-from swarmpy.seams import Dependencies
 
 LIVE = ContainerSpec(
     configs=[FileReference(name="app", target="/etc/app", on_change=FILE_CHANGE_LIVE, mode=0o640)]

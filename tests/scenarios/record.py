@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.task_life import is_ended
+from swarmpy.core.model.task import is_ended
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_NONE,
     ROLLOUT_STATE_NONE,

@@ -10,11 +10,11 @@ import random
 import sys
 from pathlib import Path
 
-from swarmpy.daemon.data_key_file import KeyFiles
-from swarmpy.daemon.key_source import PassphraseSource
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.key_source import PassphraseSource
 from swarmpy.daemon.new_node import first_identity
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.backup_file import BackupKey, encode
 from swarmpy.security.certificates import Authority
 from swarmpy.security.sealed import Seal

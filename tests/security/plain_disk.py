@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from swarmpy.seams import AppendFile
+from swarmpy.interfaces import AppendFile
 
 
 class PlainDisk:

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from swarmpy.client.identity import read_identity, read_stored_identity
-from swarmpy.daemon.data_key_file import KeyFiles
+from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.pb.keys_pb2 import BackupFile, BackupHeader, KeyFile, KeyRing
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from swarmpy.raft.disk import LocalDisk
+from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.backup_file import MAGIC, ClosedBackup
 from swarmpy.security.node_identity import NodeIdentity
 from tests.security.make_golden import CONTENT, PASSPHRASE, write

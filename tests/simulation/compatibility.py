@@ -1,6 +1,6 @@
-"""Writes docs/compatibility.md: what becomes of manifests that others wrote, file by file.
+"""Writes docs/reference/compatibility.md: what becomes of manifests that others wrote, file by file.
 
-    python -m tests.simulation.compatibility DIRECTORY > docs/compatibility.md
+    python -m tests.simulation.compatibility DIRECTORY > docs/reference/compatibility.md
 
 Each directory in DIRECTORY is a collection. A file runs when all that it asks for does in a
 simulated swarm, whose containers do nothing but run, and which has what the file refers to: for
@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest, SwarmPyError
-from swarmpy.manifest.kubernetes.load import load_objects
-from swarmpy.manifest.kubernetes.sources import ENDINGS
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.decode.sources import ENDINGS
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.specs_pb2 import NetworkSpec

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 
-from swarmpy.core.allocate.addresses import held_addresses
+from swarmpy.core.allocator.addresses import held_addresses
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
     CreateServiceRequest,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.gossip import table
-from swarmpy.core.gossip.differences import Differences
-from swarmpy.core.gossip.own import Own
-from swarmpy.core.gossip.probes import Probes
-from swarmpy.core.gossip.table import Entry
+from swarmpy.gossip.swim import table
+from swarmpy.gossip.swim.anti_entropy import Differences
+from swarmpy.gossip.swim.local_state import Own
+from swarmpy.gossip.swim.probes import Probes
+from swarmpy.gossip.swim.table import Entry
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.testing.gossip_sim.seed import run_gossip_seed
 

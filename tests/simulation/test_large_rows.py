@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from swarmpy.core.validate_service import SPEC_MAX_BYTES
+from swarmpy.core.validation.service import SPEC_MAX_BYTES
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ListNodesRequest,

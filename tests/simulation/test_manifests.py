@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.file_versions import REFERENCES
-from swarmpy.core.pod import CARED_FOR, all_containers
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.core.model.file_versions import REFERENCES
+from swarmpy.core.model.pod import CARED_FOR, all_containers
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TOLERATION_OPERATOR_EXISTS

@@ -6,8 +6,8 @@ import pytest
 
 from swarmpy.raft import follower, reads
 from swarmpy.raft.append import Append
-from swarmpy.raft.commands import Members
-from swarmpy.raft.log import RaftLog
+from swarmpy.raft.storage.commands import Members
+from swarmpy.raft.storage.log import RaftLog
 from swarmpy.testing.raft_sim.seed import run_raft_seed
 
 SEEDS = 12

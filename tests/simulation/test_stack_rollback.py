@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from swarmpy.core.stack_history import REVISIONS_KEPT, rollback_target
-from swarmpy.core.task_life import keeps_slot
+from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.stack.history import REVISIONS_KEPT, rollback_target
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RevisionOutcome
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from swarmpy.core.task_life import keeps_slot
+from swarmpy.core.model.task import keeps_slot
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ExplainRequest,

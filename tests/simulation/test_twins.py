@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.requests import limits_of, reservations_of
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.core.model.requests import limits_of, reservations_of
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest, ListTasksRequest
 from swarmpy.pb.objects_pb2 import Task

@@ -4,8 +4,8 @@ import pytest
 
 from swarmpy.errors import Conflict, NotFound
 from swarmpy.pb.transaction_pb2 import Transaction
-from swarmpy.store.editor import Editor
 from swarmpy.store.store import TRANSACTIONS_REMEMBERED, Store
+from swarmpy.store.transaction import Editor
 from swarmpy.testing.builders import node, service, task
 from tests.store.lone_consensus import LoneConsensus
 

@@ -64,7 +64,7 @@ REASONS = {
 class Verbs(LazyGroup):
     """Every failure ends with exit code 1, as kubectl's do, but for that of diff, which has 2."""
 
-    package = "swarmpy.cli.kubectl"
+    packages = ("swarmpy.cli.kubectl",)
     about = VERBS
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import lines, say
-from swarmpy.facade.kubernetes.kinds import KINDS
+from swarmpy.cli.output.text_table import lines, say
+from swarmpy.kubernetes.encode.kinds import KINDS
 
 app = verb()
 

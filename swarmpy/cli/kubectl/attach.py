@@ -7,19 +7,19 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli import render
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.run_inside import run_inside
+from swarmpy.cli.output import render
+from swarmpy.cli.output.run_inside import run_inside
 from swarmpy.client.picture import Picture
 from swarmpy.errors import Unhealthy, WrongState
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.pod import pods
-from swarmpy.facade.kubernetes.pod_columns import status_word
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.pod_columns import status_word
+from swarmpy.kubernetes.encode.pod_pod import pods
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 app = verb()
 

@@ -9,11 +9,11 @@ from collections.abc import Callable, Sequence
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.targets import Target, read_targets
-from swarmpy.cli.text_table import say
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.rewrite import rewrite
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.cli.output.text_table import say
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.update.rewrite import rewrite
 
 Change = Callable[[Kind, Object], None]
 """Writes to the object that it is given. Raises InvalidInput where that cannot be done to it."""

@@ -8,16 +8,16 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.as_yaml import as_yaml
-from swarmpy.cli.flags import with_flags
+from swarmpy.cli.flags.flags import with_flags
 from swarmpy.cli.kubectl.generators import CreateFlags, generate
 from swarmpy.cli.kubectl.making import MakingFlags, make
 from swarmpy.cli.kubectl.manifests import ask
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.core.access import USER
+from swarmpy.cli.output.as_yaml import as_yaml
+from swarmpy.core.auth.rbac import USER
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kubeconfig import kubeconfig
+from swarmpy.kubernetes.kubeconfig import kubeconfig
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from swarmpy import SyncClient
-from swarmpy.cli import when
 from swarmpy.cli.kubectl.objects import look, matching, tables_of
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
@@ -17,16 +16,17 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.targets import Target, read_targets
 from swarmpy.cli.kubectl.told import INDENT, told
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import lines, say
+from swarmpy.cli.output import time
+from swarmpy.cli.output.text_table import lines, say
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.age import since
-from swarmpy.facade.kubernetes.fields import given
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.pod_columns import POD_COLUMNS, status_word
-from swarmpy.facade.kubernetes.selector import has_labels
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.age import since
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.pod_columns import POD_COLUMNS, status_word
+from swarmpy.kubernetes.encode.selectors import has_labels
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 app = verb()
 
@@ -91,7 +91,7 @@ def _pods_of(kind: Kind, one: Object, pods: list[Object]) -> list[Object] | None
 
 def _pod_table(pods: Iterable[Object]) -> Iterator[str]:
     columns = [column for column in POD_COLUMNS if not column.wide]
-    rows = [[column.cell(pod, when.now_ms() / 1000) for column in columns] for pod in pods]
+    rows = [[column.cell(pod, time.now_ms() / 1000) for column in columns] for pod in pods]
     if rows:
         said, _ = lines([[column.header for column in columns], *rows])
         yield from (INDENT + line for line in said)
@@ -105,7 +105,7 @@ def _events(events: list[Object]) -> Iterator[str]:
     if not events:
         yield "Events:  <none>"
         return
-    now_s = when.now_ms() / 1000
+    now_s = time.now_ms() / 1000
     rows = [
         [event["type"], event["reason"], since(event["lastTimestamp"], now_s), event["message"]]
         for event in events

@@ -5,10 +5,10 @@ from __future__ import annotations
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags import with_flags
+from swarmpy.cli.flags.flags import with_flags
 from swarmpy.cli.kubectl.manifests import ManifestFlags, load
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.shown_changes import show_changes
+from swarmpy.cli.output.changes import show_changes
 
 app = verb()
 

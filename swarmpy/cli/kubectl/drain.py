@@ -7,14 +7,14 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.arguments import duration_s
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.nodes import NodesArgument, each_node
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.local_data import ask_about_local_data
-from swarmpy.cli.options import DEFAULT_TIMEOUT
+from swarmpy.cli.output.prompts import ask_about_local_data
 from swarmpy.client.picture import Picture
-from swarmpy.core.task_life import is_live
+from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 

@@ -9,16 +9,16 @@ import tempfile
 from pathlib import Path
 
 from swarmpy import SyncClient
-from swarmpy.cli import render
-from swarmpy.cli.as_yaml import as_yaml
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import say
+from swarmpy.cli.output import render
+from swarmpy.cli.output.as_yaml import as_yaml
+from swarmpy.cli.output.text_table import say
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.facade.kubernetes.rewrite import rewrite
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.update.rewrite import rewrite
 
 app = verb()
 

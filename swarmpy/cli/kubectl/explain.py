@@ -7,11 +7,11 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import say
+from swarmpy.cli.output.text_table import say
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.manifest.kubernetes.kinds import KINDS
-from swarmpy.manifest.kubernetes.known_fields import known_fields
+from swarmpy.kubernetes.decode.kinds import KINDS
+from swarmpy.kubernetes.decode.known_fields import known_fields
+from swarmpy.kubernetes.encode.kinds import find_kind
 
 app = verb()
 

@@ -9,22 +9,22 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.file_flags import (
+from swarmpy.cli.flags.files import (
     FromEnvFileOption,
     FromFileOption,
     FromLiteralOption,
     given_content,
 )
-from swarmpy.cli.given_file import read_given
+from swarmpy.cli.flags.given_file import read_given
 from swarmpy.cli.kubectl.making import workload, written
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.roles import KINDS, access_object
 from swarmpy.cli.kubectl.route_objects import RouteFlags, route_object
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.swarm import DEFAULT_NAMESPACE, Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 
 @dataclass(frozen=True, slots=True)

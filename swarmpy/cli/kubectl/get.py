@@ -11,8 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli import when
-from swarmpy.cli.flags import with_flags
+from swarmpy.cli.flags.flags import with_flags
 from swarmpy.cli.kubectl.objects import matching, reads_of, tables_of
 from swarmpy.cli.kubectl.output import Found, OutputFlags, Table, in_order, show_whole
 from swarmpy.cli.kubectl.scope import (
@@ -24,9 +23,10 @@ from swarmpy.cli.kubectl.scope import (
 )
 from swarmpy.cli.kubectl.targets import Target, read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import time
 from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 app = verb()
 
@@ -93,7 +93,7 @@ class _View:
             flags,
             with_namespace=flags.everywhere,
             with_kind=len({target.kind.name for target in asked}) > 1,
-            now_s=lambda: when.now_ms() / 1000,
+            now_s=lambda: time.now_ms() / 1000,
         )
         self._shown: dict[str, Any] | None = None
         """Id -> what was last said of an object; None at first."""

@@ -9,7 +9,7 @@ from typing import Annotated, Self
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.arguments import pairs
+from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.kubectl.change import change_each
 from swarmpy.cli.kubectl.nodes import each_node
 from swarmpy.cli.kubectl.scope import (
@@ -22,9 +22,9 @@ from swarmpy.cli.kubectl.set import split
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import Clash, InvalidInput
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
 from swarmpy.pb.objects_pb2 import Node
 
 app = verb()

@@ -10,16 +10,16 @@ from typing import Annotated
 import typer
 
 from swarmpy import Client, SyncClient
-from swarmpy.cli import render, when
-from swarmpy.cli.arguments import duration_s
-from swarmpy.cli.flags import with_flags
+from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, SelectorOption
 from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.facade.kubernetes.metadata import seconds
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.metadata import seconds
+from swarmpy.kubernetes.encode.wanted import Wanted
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.task_group import TaskGroup
 
@@ -124,7 +124,7 @@ async def _print(client: Client, source: Source, flags: LogsFlags) -> None:
         source.task_id,
         follow=flags.follow,
         tail=tail,
-        since_ms=when.now_ms() - round(duration_s(flags.since) * 1000) if flags.since else 0,
+        since_ms=time.now_ms() - round(duration_s(flags.since) * 1000) if flags.since else 0,
         container=source.container,
     )
     async with aclosing(said) as answers:
@@ -139,4 +139,4 @@ async def _print(client: Client, source: Source, flags: LogsFlags) -> None:
 
 def _before(line: LogLine, source: Source, flags: LogsFlags) -> str:
     prefix = f"[pod/{source.pod}/{source.container}] " if flags.prefix else ""
-    return prefix + (f"{when.moment(line.at_ms)} " if flags.timestamps else "")
+    return prefix + (f"{time.moment(line.at_ms)} " if flags.timestamps else "")

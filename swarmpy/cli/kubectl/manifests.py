@@ -8,17 +8,17 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli import render
-from swarmpy.cli.arguments import duration_s, pairs
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, WaitFlags
+from swarmpy.cli.flags.parse import duration_s, pairs
 from swarmpy.cli.kubectl.scope import NAMESPACE_VARIABLE
-from swarmpy.cli.options import DEFAULT_TIMEOUT, WaitFlags
-from swarmpy.cli.waiting import wait
+from swarmpy.cli.output import render
+from swarmpy.cli.output.progress import wait
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.facade.kubernetes.new_ending import new_ending
-from swarmpy.manifest.kubernetes.asked import Asked
-from swarmpy.manifest.kubernetes.load import LoadedObjects, load_objects
-from swarmpy.manifest.kubernetes.results import MISSING, results
-from swarmpy.manifest.kubernetes.sources import read_sources
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.load import LoadedObjects, load_objects
+from swarmpy.kubernetes.decode.results import MISSING, results
+from swarmpy.kubernetes.decode.sources import read_sources
+from swarmpy.kubernetes.encode.new_ending import new_ending
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
 
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.targets import Target
 from swarmpy.client.picture import Picture
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.facade.kubernetes.wanted import Wanted, pick
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted, pick
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 

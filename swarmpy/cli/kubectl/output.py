@@ -11,11 +11,11 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl import jsonpath
-from swarmpy.cli.text_table import lines, say, say_text
+from swarmpy.cli.output.text_table import lines, say, say_text
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.columns import NOTHING, selector
-from swarmpy.facade.kubernetes.kind import Column, Kind
-from swarmpy.facade.kubernetes.swarm import Object
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.columns_columns import NOTHING, selector
+from swarmpy.kubernetes.encode.kind import Column, Kind
 
 Found = tuple[Kind, Object]
 FORMS = "wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,..."
@@ -71,7 +71,7 @@ def show_whole(found: Sequence[Found], output: str, *, as_list: bool) -> None:
         case "json":
             say([json.dumps(value, indent=4, ensure_ascii=False)])
         case "yaml":
-            from swarmpy.cli.as_yaml import as_yaml  # noqa: PLC0415  slow to load
+            from swarmpy.cli.output.as_yaml import as_yaml  # noqa: PLC0415  slow to load
 
             say_text(as_yaml(value))
         case "jsonpath" if template:

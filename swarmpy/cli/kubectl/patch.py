@@ -11,10 +11,10 @@ from swarmpy.cli.kubectl.change import change_each
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.patches import PATCHES
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.update.patch import PATCHES
 
 app = verb()
 

@@ -8,10 +8,10 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import matching, picture_of
 from swarmpy.cli.kubectl.targets import Target, read_targets
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.selector import has_labels
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.selectors import has_labels
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", "load_balancers")
 

@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.api_here import serve_here
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import say
+from swarmpy.cli.local.api_here import serve_here
+from swarmpy.cli.output.text_table import say
 
 app = verb()
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.targets import Target
-from swarmpy.cli.text_table import say
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.removal import TABLES, remove
-from swarmpy.facade.kubernetes.wanted import Wanted
-from swarmpy.manifest.kubernetes.asked import Asked
+from swarmpy.cli.output.text_table import say
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.encode.kinds import find_kind
+from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.update.delete import TABLES, remove
 
 PRUNED = (
     "configmap", "secret", "persistentvolumeclaim", "service", "ingress", "cronjob", "job", "pod",

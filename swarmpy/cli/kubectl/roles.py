@@ -9,12 +9,12 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.arguments import duration_s
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.manifests import ApplyFlags
-from swarmpy.core.resources import ACCESS, CORE, RESOURCES
+from swarmpy.core.auth.resources import ACCESS, CORE, RESOURCES
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kinds import find_kind
-from swarmpy.facade.kubernetes.swarm import Object
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kinds import find_kind
 
 KINDS = frozenset({"ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding"})
 

@@ -8,7 +8,8 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.arguments import duration_s
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.objects import look, matching, picture_of
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
@@ -20,13 +21,12 @@ from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.told import told
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.noun import noun
-from swarmpy.cli.options import DEFAULT_TIMEOUT
-from swarmpy.cli.text_table import lines, say
+from swarmpy.cli.output.text_table import lines, say
 from swarmpy.client.progress import ServiceProgress
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
 from swarmpy.pb.objects_pb2 import Revision
 
 app = noun("Updates of deployments, daemonsets and statefulsets.")

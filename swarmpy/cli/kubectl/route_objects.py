@@ -9,11 +9,11 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.flags import Texts, many, none
+from swarmpy.cli.flags.flags import Texts, many, none
 from swarmpy.cli.kubectl.making import written
 from swarmpy.cli.kubectl.roles import RoleFlags
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.swarm import Object
+from swarmpy.kubernetes.encode.cluster import Object
 
 TYPES = {"clusterip": "ClusterIP", "nodeport": "NodePort", "loadbalancer": "LoadBalancer"}
 RULE = re.compile(r"([^/=]*)(/[^=]*)=([\w.-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?")

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.facade.kubernetes.swarm import DEFAULT_NAMESPACE
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE
 
 NAMESPACE_VARIABLE = "SWARMPY_NAMESPACE"
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.arguments import pairs
+from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.kubectl.change import change_each
 from swarmpy.cli.kubectl.scope import (
     DEFAULT_NAMESPACE,
@@ -18,9 +18,9 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.noun import noun
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.swarm import Object
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 app = noun("Change one thing of workloads; their pods are replaced as by any update.")
 

@@ -10,7 +10,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.nodes import each_node
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.node_change import EFFECTS
+from swarmpy.kubernetes.update.node_change import EFFECTS
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import Taint
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.kinds import KINDS, find_kind
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.kinds import KINDS, find_kind
 
 ALL = "all"
 

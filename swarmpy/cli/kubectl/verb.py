@@ -116,7 +116,7 @@ def _normalized(
 
 
 def _warn(message: str) -> None:
-    from swarmpy.cli import render  # noqa: PLC0415  slow to import and rarely needed
+    from swarmpy.cli.output import render  # noqa: PLC0415  slow to import and rarely needed
 
     render.warn(message)
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.arguments import duration_s
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl import jsonpath
 from swarmpy.cli.kubectl.objects import look, matching, tables_of
 from swarmpy.cli.kubectl.scope import (
@@ -20,12 +20,12 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.text_table import say
+from swarmpy.cli.output.text_table import say
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.facade.kubernetes.wanted import Wanted
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.wanted import Wanted
 
 app = verb()
 

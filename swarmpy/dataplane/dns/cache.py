@@ -14,7 +14,7 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 ENTRIES_MAX: Final = 2048
 RECORDS_MAX: Final = 64

@@ -21,7 +21,7 @@ import structlog
 from swarmpy.dataplane.dns.cache import Cache, Key
 from swarmpy.dataplane.dns.resolvers import Resolvers
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 RESOLV_CONF: Final = Path("/etc/resolv.conf")
 SERVERS_MAX: Final = 3

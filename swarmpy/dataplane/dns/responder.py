@@ -5,9 +5,9 @@ from __future__ import annotations
 import dns.exception
 import dns.rcode
 
-from swarmpy.core.names.answer import answer
-from swarmpy.core.names.book import Book
-from swarmpy.core.names.records import Answer
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.records import Answer
+from swarmpy.core.dns.zone import Book
 from swarmpy.dataplane.dns.wire import (
     SIZE_TCP_BYTES,
     Question,

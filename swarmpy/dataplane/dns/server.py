@@ -13,16 +13,16 @@ import dns.exception
 import dns.rcode
 import structlog
 
-from swarmpy.core.names.book import Book
-from swarmpy.core.protocol import UDP
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.model.protocol import UDP
 from swarmpy.dataplane.dns.forward import DNS_PORT, Forwarder
 from swarmpy.dataplane.dns.holder import holder
 from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, passed_on, refusal
+from swarmpy.interfaces import Clock
 from swarmpy.observe.port_holder import port_holder
-from swarmpy.seams import Clock
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()

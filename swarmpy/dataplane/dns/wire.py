@@ -21,13 +21,7 @@ import dns.rdataclass
 import dns.rdatatype
 import dns.rrset
 
-from swarmpy.core.names.records import (
-    TTL_S,
-    AddressRecord,
-    Answer,
-    PointerRecord,
-    Record,
-)
+from swarmpy.core.dns.records import TTL_S, AddressRecord, Answer, PointerRecord, Record
 
 SIZE_PLAIN_BYTES: Final = 512
 """What every asker takes in a datagram."""

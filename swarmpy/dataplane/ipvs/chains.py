@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Final
 
-from swarmpy.core.routing import Virtual
+from swarmpy.core.network.routing import Virtual
 from swarmpy.dataplane.nftables.wanted import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"

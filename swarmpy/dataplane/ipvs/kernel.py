@@ -15,8 +15,8 @@ from typing import Any, Final
 from pyroute2 import IPVS, IPRoute, IPVSDest, IPVSService
 from pyroute2.netlink.exceptions import NetlinkError
 
-from swarmpy.core.protocol import NUMBERS, OF_NUMBER
-from swarmpy.core.routing import Listener
+from swarmpy.core.model.protocol import NUMBERS, OF_NUMBER
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.ipvs.chains import CHAIN, ENTRIES, chains, mark_of
 from swarmpy.dataplane.ipvs.services import (
     IN_TURN,

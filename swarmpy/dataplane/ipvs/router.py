@@ -8,7 +8,7 @@ from swarmpy.dataplane.ipvs.kernel import IpvsKernel
 from swarmpy.dataplane.ipvs.services import IN_TURN
 from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 
 class IpvsRouter(NftablesRouter):

@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from swarmpy.core.affinity import ByClient
-from swarmpy.core.protocol import UDP
-from swarmpy.core.routing import Listener
+from swarmpy.core.model.protocol import UDP
+from swarmpy.core.network.routing import Listener
+from swarmpy.core.network.session_affinity import ByClient
 from swarmpy.dataplane.nftables.wanted import Rules, ways
 
 IN_TURN: Final = "wrr"

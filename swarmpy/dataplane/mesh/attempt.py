@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from swarmpy.core.http.proxy_protocol import told
+from swarmpy.core.network.proxy_protocol import told
 from swarmpy.dataplane.mesh.balance import Balancer, Target
 from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.ports import close_with_reset

@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from swarmpy.core.affinity import drawn
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.network.routing import Endpoint
+from swarmpy.core.network.session_affinity import drawn
 from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.ports import family_of
 

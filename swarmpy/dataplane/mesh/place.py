@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from swarmpy.core.routing import Listener
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.ports import open_port
 
 EVERY_PORT: Final = 0

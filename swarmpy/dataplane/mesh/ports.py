@@ -10,8 +10,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
-from swarmpy.core.protocol import NUMBERS, TCP, UDP
-from swarmpy.core.routing import Listener
+from swarmpy.core.model.protocol import NUMBERS, TCP, UDP
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.observe.port_holder import port_holder
 

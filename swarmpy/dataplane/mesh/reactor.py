@@ -18,7 +18,7 @@ from typing import Final
 import structlog
 
 from swarmpy.dataplane.mesh.pipe import Pipe
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 

@@ -11,12 +11,12 @@ from typing import Final, TypeVar
 
 import structlog
 
-from swarmpy.core.routing import Listener, RoutingTable
+from swarmpy.core.network.routing import Listener, RoutingTable
+from swarmpy.dataplane.mesh.listener_manager import Switchboard
 from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.reactor import Reactor
-from swarmpy.dataplane.mesh.switchboard import Switchboard
 from swarmpy.dataplane.resolve import Resolver
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from typing import Final
 
-from swarmpy.core.routing import Listener
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.place import Place
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor

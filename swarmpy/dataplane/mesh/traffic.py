@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from swarmpy.core.routing import Endpoint
+from swarmpy.core.network.routing import Endpoint
 from swarmpy.dataplane.mesh.attempt import Attempt, Caller, Found
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.reactor import Reactor

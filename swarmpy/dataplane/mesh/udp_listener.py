@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
-from swarmpy.core.routing import Listener
+from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
 from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor

@@ -17,15 +17,15 @@ from typing import Final, TypeAlias
 import structlog
 from pyroute2 import NetlinkError
 
-from swarmpy.core.affinity import ByClient
-from swarmpy.core.changes import Derived
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.dataplane.mesh.annex import Annex
+from swarmpy.core.model.diff import Derived
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.network.session_affinity import ByClient
+from swarmpy.dataplane.mesh.listener_manager import CARRIED
 from swarmpy.dataplane.mesh.place import EVERY_PORT
 from swarmpy.dataplane.mesh.router import MeshRouter
-from swarmpy.dataplane.mesh.switchboard import CARRIED
+from swarmpy.dataplane.mesh.vip_namespace import Annex
 from swarmpy.dataplane.sync import Ports
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 

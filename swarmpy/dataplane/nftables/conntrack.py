@@ -17,8 +17,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from swarmpy.core.protocol import OF_NUMBER, SCTP, TCP, UDP
-from swarmpy.core.routing import Listener, VirtualPort
+from swarmpy.core.model.protocol import OF_NUMBER, SCTP, TCP, UDP
+from swarmpy.core.network.routing import Listener, VirtualPort
 from swarmpy.dataplane.nftables.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
 from swarmpy.dataplane.nftables.wanted import Moved, Rules

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from swarmpy.core.protocol import PROTOCOLS
+from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 
 TABLE: Final = "inet swarmpy-policies"

@@ -20,8 +20,8 @@ from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.routes import Routes, set_sysctl
 from swarmpy.dataplane.nftables.rules import changes, removal, whole
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
+from swarmpy.dataplane.nftables.tunnel_routes import Ways
 from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
-from swarmpy.dataplane.nftables.ways import Ways
 from swarmpy.errors import Unavailable
 
 log = structlog.get_logger()

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Address
 
-from swarmpy.core.overlay import mac_of
+from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.nftables.commands import elements
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, PUBLISHED_MARK
 

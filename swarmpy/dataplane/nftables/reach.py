@@ -11,9 +11,9 @@ from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.nftables.ways import try_nodes
+from swarmpy.dataplane.nftables.tunnel_routes import try_nodes
 from swarmpy.errors import Unavailable
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 log = structlog.get_logger()
 

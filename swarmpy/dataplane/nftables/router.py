@@ -16,8 +16,8 @@ from typing import Final, Protocol, TypeVar
 
 import structlog
 
-from swarmpy.core.changes import without
-from swarmpy.core.routing import RoutingTable
+from swarmpy.core.model.diff import without
+from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.kernel import Kernel
 from swarmpy.dataplane.nftables.node_marks import others
@@ -26,7 +26,7 @@ from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
 from swarmpy.dataplane.nftables.wanted import Rules, RulesOf
 from swarmpy.dataplane.resolve import Resolver
 from swarmpy.errors import Unavailable
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()

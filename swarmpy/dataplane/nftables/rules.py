@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from swarmpy.core.routing import Virtual
+from swarmpy.core.network.routing import Virtual
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.node_marks import from_nodes, to_nodes
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton

@@ -12,9 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from swarmpy.core.changes import without
-from swarmpy.core.protocol import SCTP
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable
+from swarmpy.core.model.diff import without
+from swarmpy.core.model.protocol import SCTP
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.mesh.ports import open_port, served_by_others, why_not
 
 CONNTRACK: Final = Path("/proc/sys/net/netfilter")

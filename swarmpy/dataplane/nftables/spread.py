@@ -18,9 +18,9 @@ from itertools import product
 from math import ceil
 from typing import Final, Generic, TypeVar
 
-from swarmpy.core.affinity import SLOTS, ByClient
-from swarmpy.core.protocol import PROTOCOLS
-from swarmpy.core.routing import Listener, Virtual, VirtualPort
+from swarmpy.core.model.protocol import PROTOCOLS
+from swarmpy.core.network.routing import Listener, Virtual, VirtualPort
+from swarmpy.core.network.session_affinity import SLOTS, ByClient
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
 from swarmpy.dataplane.nftables.wanted import Hop

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from swarmpy.core.affinity import ByClient, by_client
-from swarmpy.core.changes import Derived, changed_keys, patched, without
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.model.diff import Derived, changed_keys, patched, without
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.core.network.session_affinity import ByClient, by_client
 from swarmpy.pb.dispatcher_pb2 import Guard
 
 

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv6Interface
 from typing import TypeAlias
 
-from swarmpy.core.changes import changed_keys
-from swarmpy.core.dual_stack import twin_in
-from swarmpy.core.overlay import OverlayNetwork, mac_of
+from swarmpy.core.model.diff import changed_keys
+from swarmpy.core.network.dual_stack import twin_in
+from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 
 VXLAN_PORT = 7948
 """UDP, between all nodes. The usual 4789 is Docker Swarm's."""

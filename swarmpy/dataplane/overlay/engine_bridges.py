@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping
 
-from swarmpy.core.overlay import OverlayNetwork
-from swarmpy.core.task_ports import TaskPorts
+from swarmpy.core.network.overlay import OverlayNetwork
+from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.lan import read_subnets
+from swarmpy.interfaces import Bridge
 from swarmpy.pb.objects_pb2 import NodeSubnet
-from swarmpy.seams import Bridge
 
 
 class EngineBridges:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from pyroute2.netlink.rtnl import RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH
 from pyroute2.netlink.rtnl.ndmsg import NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT
 
-from swarmpy.core.overlay import mac_of
+from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.mesh.ports import family_of
 from swarmpy.dataplane.nftables.netlink import (
     F_CREATE,

@@ -18,8 +18,8 @@ from typing import Any, Final
 import structlog
 from pyroute2 import IPRoute, NetlinkError
 
-from swarmpy.core.allocate.subnets import overlap
-from swarmpy.core.overlay import gateway_of
+from swarmpy.core.allocator.subnets import overlap
+from swarmpy.core.network.overlay import gateway_of
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.pb.objects_pb2 import NodeSubnet
 

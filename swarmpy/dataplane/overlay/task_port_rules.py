@@ -16,8 +16,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import Final, TypeAlias
 
-from swarmpy.core.overlay import mac_of
-from swarmpy.core.task_ports import Peer, TaskPorts
+from swarmpy.core.network.overlay import mac_of
+from swarmpy.core.network.task_ports import Peer, TaskPorts
 from swarmpy.dataplane.nftables.node_marks import mark_of, others
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, SRCNAT, TRANSLATED, TUNNEL
 

@@ -13,11 +13,11 @@ from typing import Final
 import structlog
 
 from swarmpy import linux
-from swarmpy.core.task_ports import TaskPorts
+from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.netlink import NETFILTER, Netlink
-from swarmpy.dataplane.nftables.ways import Device, Ways
+from swarmpy.dataplane.nftables.tunnel_routes import Device, Ways
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES

@@ -12,11 +12,11 @@ from dataclasses import replace
 import structlog
 from pyroute2 import NetlinkError
 
-from swarmpy.core.changes import without
-from swarmpy.core.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
-from swarmpy.core.lan import ANOTHER_SUBNET
-from swarmpy.core.overlay import OverlayNetwork
-from swarmpy.core.task_ports import TaskPorts
+from swarmpy.core.model.diff import without
+from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
+from swarmpy.core.network.host_subnets import ANOTHER_SUBNET
+from swarmpy.core.network.overlay import OverlayNetwork
+from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.difference import (
     OVERHEAD_BYTES,
     AddPeer,
@@ -39,8 +39,8 @@ from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.dataplane.overlay.task_ports import ENCRYPTED, PLAIN, TaskPortTunnels
 from swarmpy.dataplane.overlay.tunnel import Tunnel, overhead_bytes
 from swarmpy.errors import Unavailable
+from swarmpy.interfaces import Bridge, Clock
 from swarmpy.pb.objects_pb2 import NodeSubnet
-from swarmpy.seams import Bridge, Clock
 
 log = structlog.get_logger()
 

@@ -14,7 +14,7 @@ from typing import Final
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-from swarmpy.core.replay import ReplayWindow
+from swarmpy.core.network.replay import ReplayWindow
 from swarmpy.dataplane.wireguard.handshake import TRANSPORT, Keys
 
 HEAD: Final = struct.Struct("<IIQ")

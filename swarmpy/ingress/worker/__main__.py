@@ -9,12 +9,12 @@ import sys
 from functools import cache
 from traceback import format_tb
 
-from swarmpy.core.http.passwords import load_hash_backends
+from swarmpy.core.routes.passwords import load_hash_backends
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.control import Control
 from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.router import Router
-from swarmpy.ingress.worker.site import Site
+from swarmpy.ingress.worker.state import Site
 from swarmpy.linux import drop_privileges
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.http.request import Request
+from swarmpy.core.routes.request import Request
 from swarmpy.pb.ingress_local_pb2 import IngressRequest, IngressRequests
 
 TOLD_MAX: Final = 100

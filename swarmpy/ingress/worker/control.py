@@ -8,10 +8,10 @@ import socket
 import struct
 from typing import Final, cast
 
+from swarmpy.ingress.http1.downstream import Client
+from swarmpy.ingress.http2.downstream import Http2Client
 from swarmpy.ingress.worker.certificates import Certificates
-from swarmpy.ingress.worker.client import Client
 from swarmpy.ingress.worker.connection import Connection
-from swarmpy.ingress.worker.http2_client import Http2Client
 from swarmpy.ingress.worker.listener import Door, Listener
 from swarmpy.ingress.worker.loop import IN
 from swarmpy.ingress.worker.report import owes_answers, report

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.http.answer import AnswerHead
-from swarmpy.core.http.filter import Reply
-from swarmpy.core.http.lines import without
-from swarmpy.core.http.malformed import Malformed
-from swarmpy.core.http.passwords import Later
-from swarmpy.core.http.request import IDEMPOTENT, Request
-from swarmpy.ingress.worker.asker import DROPPED, LATE, REFUSED, Asker
-from swarmpy.ingress.worker.backend import Backend, Upstream
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.filter import Reply
+from swarmpy.core.routes.lines import without
+from swarmpy.core.routes.passwords import Later
+from swarmpy.core.routes.request import IDEMPOTENT, Request
+from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.http1.upstream import Backend, Upstream
+from swarmpy.ingress.http2.upstream import Call
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.front import Front
-from swarmpy.ingress.worker.http2_backend import Call
 from swarmpy.ingress.worker.mirror import mirror
 from swarmpy.ingress.worker.pool import Pool
+from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, Asker
 from swarmpy.ingress.worker.route import Route
 from swarmpy.ingress.worker.router import Router
 

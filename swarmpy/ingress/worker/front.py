@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from swarmpy.core.http.answer import AnswerHead
-from swarmpy.core.http.filter import Reply
+from swarmpy.core.routes.filter import Reply
+from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.worker.connection import Connection
 
 IDLE_S: Final = 75.0

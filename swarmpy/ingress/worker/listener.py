@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from socket import SocketType
 from typing import Final
 
-from swarmpy.core.http.forwarded import Forwarded
-from swarmpy.core.http.malformed import Malformed
-from swarmpy.core.http.proxy_protocol import heard
-from swarmpy.core.http.ranges import Ranges
+from swarmpy.core.network.proxy_protocol import heard
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.core.routes.ranges import Ranges
+from swarmpy.ingress.http1.downstream import Client
+from swarmpy.ingress.http2.downstream import Http2Client
 from swarmpy.ingress.worker.certificates import CHALLENGE, HTTP2, Certificates
-from swarmpy.ingress.worker.client import Client
 from swarmpy.ingress.worker.connection import Connection
-from swarmpy.ingress.worker.http2_client import Http2Client
 from swarmpy.ingress.worker.loop import IN, NEVER, Handler
 from swarmpy.ingress.worker.router import Router
 from swarmpy.ingress.worker.tls import TlsSession

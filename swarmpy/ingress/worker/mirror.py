@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from swarmpy.core.http.answer import AnswerHead
-from swarmpy.core.http.malformed import Malformed
-from swarmpy.core.http.request import Request
-from swarmpy.ingress.worker.asker import REFUSED, Asker
-from swarmpy.ingress.worker.backend import Backend, Upstream
-from swarmpy.ingress.worker.http2_backend import Call
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.request import Request
+from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.http1.upstream import Backend, Upstream
+from swarmpy.ingress.http2.upstream import Call
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
+from swarmpy.ingress.worker.protocols import REFUSED, Asker
 
 
 def mirror(loop: Loop, pool: Pool, request: Request, sent: bytes) -> None:

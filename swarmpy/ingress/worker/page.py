@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from swarmpy.core.http.filter import Reply
+from swarmpy.core.routes.filter import Reply
 
 
 def text_of(reply: Reply, request_id: bytes) -> bytes:

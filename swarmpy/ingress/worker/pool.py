@@ -6,15 +6,15 @@ from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from typing import Final
 
-from swarmpy.core.http.budget import RetryBudget
-from swarmpy.core.http.choice import Choice
-from swarmpy.core.http.proxy_protocol import told
-from swarmpy.core.http.request import IDEMPOTENT, Request
-from swarmpy.core.http.served import Served
-from swarmpy.ingress.worker.asker import REFUSED, Asker
-from swarmpy.ingress.worker.backend import Backend, Upstream
-from swarmpy.ingress.worker.http2_backend import Call, call_to
+from swarmpy.core.network.proxy_protocol import told
+from swarmpy.core.routes.rate_limit import RetryBudget
+from swarmpy.core.routes.request import IDEMPOTENT, Request
+from swarmpy.core.routes.served import Served
+from swarmpy.ingress.http1.upstream import Backend, Upstream
+from swarmpy.ingress.http2.upstream import Call, call_to
+from swarmpy.ingress.worker.balancing import Choice
 from swarmpy.ingress.worker.loop import Loop
+from swarmpy.ingress.worker.protocols import REFUSED, Asker
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
 
 IN_FLIGHT_MAX: Final = 1024

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from swarmpy.core.http.served import Served
-from swarmpy.ingress.worker.backend import Backend
-from swarmpy.ingress.worker.client import Client
-from swarmpy.ingress.worker.http2_backend import Http2Backend
-from swarmpy.ingress.worker.http2_client import Http2Client
+from swarmpy.core.routes.served import Served
+from swarmpy.ingress.http1.downstream import Client
+from swarmpy.ingress.http1.upstream import Backend
+from swarmpy.ingress.http2.downstream import Http2Client
+from swarmpy.ingress.http2.upstream import Http2Backend
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.ingress.worker.router import Router

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.core.http.filters import HeaderFilter, RedirectFilter, TextFilter, filter_of
-from swarmpy.core.http.request import Request
-from swarmpy.core.http.rule import rules_of
+from swarmpy.core.routes.filters import HeaderFilter, RedirectFilter, TextFilter, filter_of
+from swarmpy.core.routes.request import Request
+from swarmpy.core.routes.rule import rules_of
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.pb.http_pb2 import HeaderChange, HttpRoute, Redirect
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.loop import Loop
-from swarmpy.ingress.worker.site import Site
+from swarmpy.ingress.worker.state import Site
 from swarmpy.ingress.worker.thread import Thread
 
 

@@ -8,8 +8,8 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from swarmpy.ingress.worker.asker import Asker
 from swarmpy.ingress.worker.loop import IN, Handler, Loop
+from swarmpy.ingress.worker.protocols import Asker
 
 WAITING_MAX: Final = 64
 

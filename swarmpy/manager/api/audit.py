@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from swarmpy.core.audit import limit_of, merge
+from swarmpy.core.auth.audit import limit_of, merge
 from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Transport
+from swarmpy.manager.context import Seat
 from swarmpy.manager.events import name_of
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
-from swarmpy.seams import Transport
 from swarmpy.task_group import TaskGroup
 
 READ_TIMEOUT_S: Final = 20.0

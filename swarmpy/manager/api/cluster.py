@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.cluster_settings import take_over
-from swarmpy.core.validate import validate_cluster_settings
+from swarmpy.core.cluster.settings import take_over
+from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import WrongState
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
-from swarmpy.manager.upgraded import require_upgraded
+from swarmpy.manager.context import Seat
+from swarmpy.manager.server import Send
+from swarmpy.manager.version_gate import require_upgraded
 from swarmpy.pb.control_pb2 import (
     BackupChunk,
     GetBackupRequest,
@@ -23,7 +23,7 @@ from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_TRUST, CaRotation, Cluster
 from swarmpy.security.certificates import Authority
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from swarmpy.security.trust import issuer_of
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 CHUNK_BYTES = 1 << 20
 """Of a backup on its way; well below what gRPC lets through at once."""

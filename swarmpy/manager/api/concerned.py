@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
-from swarmpy.core.file_versions import revision_of
-from swarmpy.core.references import file_references
+from swarmpy.core.model.file_versions import revision_of
+from swarmpy.core.model.references import file_references
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FileReference

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.core.validate import validate_config, validate_configs
-from swarmpy.manager.api.versioned_files import VersionedFiles
-from swarmpy.manager.seat import Seat
+from swarmpy.core.validation.stack import validate_config, validate_configs
+from swarmpy.manager.api.files import VersionedFiles
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
     BatchCreateResponse,

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from swarmpy.core.cron.cron_job import active, new_run, next_ms
-from swarmpy.core.stack_cron_jobs import resolve_cron_job
-from swarmpy.core.stack_volumes import refuse_misused
-from swarmpy.core.validate import validate_cron_job, validate_cron_job_update
+from swarmpy.core.orchestrator.cron import active, new_run, next_ms
+from swarmpy.core.stack.stack_cron_jobs import resolve_cron_job
+from swarmpy.core.stack.volumes import refuse_misused
+from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse
 from swarmpy.manager.api.services import names_for
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.volume_claims import finder
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.volume_claims import finder
 from swarmpy.pb.control_pb2 import (
     CreateCronJobRequest,
     CronJobSummary,
@@ -24,7 +24,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import CronJobSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.tell import concerns
-from swarmpy.manager.seat import Seat
+from swarmpy.core.model.events import concerns
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import ListEventsRequest, ListEventsResponse
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.api.find import find_task
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
+from swarmpy.manager.api.lookup import find_task
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
+from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import ExecClientFrame
 
 

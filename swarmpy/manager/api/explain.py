@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.core.schedule.explain import Situation, explain_service, explain_task
-from swarmpy.manager.api.find import find_target
-from swarmpy.manager.seat import Seat
+from swarmpy.core.scheduler.explain import Situation, explain_service, explain_task
+from swarmpy.manager.api.lookup import find_target
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import ExplainRequest, Explanation
 from swarmpy.pb.objects_pb2 import Service
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
-from swarmpy.core.file_versions import (
+from swarmpy.core.model.file_versions import (
     family_of,
     followed,
     is_live,
@@ -14,17 +14,17 @@ from swarmpy.core.file_versions import (
     number_of,
     same_content,
 )
-from swarmpy.core.mode import is_job
-from swarmpy.core.references import Names, file_references, resolve_references
+from swarmpy.core.model.references import Names, file_references, resolve_references
+from swarmpy.core.model.service import is_job
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.concerned import concerned
 from swarmpy.manager.api.service_rows import set_spec
-from swarmpy.manager.revisions import record
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.queries.revisions_revisions import record
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec
-from swarmpy.store.editor import Editor
 from swarmpy.store.table import Table
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 R = TypeVar("R", Config, Secret)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.balancer import is_asked
-from swarmpy.core.balancer_trouble import trouble
-from swarmpy.core.validate_balancer import validate_balancer
+from swarmpy.core.network.balancer import is_asked
+from swarmpy.core.network.balancer_trouble import trouble
+from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.selected import selected
+from swarmpy.manager.context import Seat
+from swarmpy.manager.queries.selectors import selected
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,
     GetLoadBalancerRequest,
@@ -20,7 +20,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import LoadBalancer
 from swarmpy.pb.specs_pb2 import LoadBalancerSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

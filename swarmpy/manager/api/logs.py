@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.core.pod import container_key
+from swarmpy.core.model.pod import container_key
 from swarmpy.errors import NotFound
-from swarmpy.manager.api.find import find_target
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.log_answer import LogTarget
-from swarmpy.manager.log_broker import has_started
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
+from swarmpy.manager.api.lookup import find_target
+from swarmpy.manager.brokers.log_answer import LogTarget
+from swarmpy.manager.brokers.logs import has_started
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
+from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from swarmpy.core.stack_networks import refuse_overlap
-from swarmpy.core.validate import validate_network
+from swarmpy.core.stack.networks import refuse_overlap
+from swarmpy.core.validation.stack import validate_network
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.users import refuse_if_network_used
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
     ListNetworksRequest,
@@ -15,7 +15,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveNetworkResponse,
 )
 from swarmpy.pb.objects_pb2 import Network
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 
 class Networks:

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from swarmpy.core.links import targets_of
-from swarmpy.core.local_data import what_stays
-from swarmpy.core.policy import limited
-from swarmpy.core.schedule.taint import tainted
-from swarmpy.core.validate import validate_node_update
+from swarmpy.core.model.local_data import what_stays
+from swarmpy.core.network.policy import limited
+from swarmpy.core.network.ports import targets_of
+from swarmpy.core.scheduler.taint import tainted
+from swarmpy.core.validation.stack import validate_node_update
 from swarmpy.errors import WrongState
-from swarmpy.manager.api.find import find_node
+from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.quorum import require_survival
 from swarmpy.manager.events import name_of, tell_of_node
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.perform import perform
-from swarmpy.manager.quorum import require_survival
+from swarmpy.manager.leader import Lead
 from swarmpy.manager.removal import remember_removed
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -36,7 +36,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     MaintenanceWindow,
 )
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.manager.api.accounts import Accounts
+from swarmpy.interfaces import Transport
 from swarmpy.manager.api.audit import Audit
+from swarmpy.manager.api.auth import Accounts
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.configs import Configs
 from swarmpy.manager.api.cron_jobs import CronJobs
@@ -18,7 +19,6 @@ from swarmpy.manager.api.logs import Logs
 from swarmpy.manager.api.networks import Networks
 from swarmpy.manager.api.nodes import Nodes
 from swarmpy.manager.api.objects import Objects
-from swarmpy.manager.api.port_forward import PortForward
 from swarmpy.manager.api.rebalance import Rebalance
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.rollouts import Rollouts
@@ -26,14 +26,14 @@ from swarmpy.manager.api.routes import Routes
 from swarmpy.manager.api.secrets import Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
+from swarmpy.manager.api.streams import PortForward
 from swarmpy.manager.api.tasks import Tasks
 from swarmpy.manager.api.tokens import Tokens
 from swarmpy.manager.api.usage import Usage
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Watch
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.seat import Seat
-from swarmpy.seams import Transport
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 
 
 def control_parts(seat: Seat, lead: Callable[[], Lead], transport: Transport) -> list[object]:

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.route_parts import is_further_part
-from swarmpy.core.service_care import keep_care, take_care
-from swarmpy.core.validate import validate_network, validate_roles, validate_stack
+from swarmpy.core.routes.route_parts import is_further_part
+from swarmpy.core.stack.service_care import keep_care, take_care
+from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
 from swarmpy.errors import AlreadyExists, NotFound
 from swarmpy.manager.api.removals import remove
 from swarmpy.manager.api.stack_changes import NAME_LABEL, StackChanges
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
     APPLY_MODE_REPLACE,
@@ -25,7 +25,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 
 class Objects:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from swarmpy.core.allocate.ports import share_address
-from swarmpy.core.tell import port_name
+from swarmpy.core.allocator.ports import share_address
+from swarmpy.core.model.events import port_name
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec

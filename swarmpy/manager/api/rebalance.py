@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from swarmpy.core.actions import Evict
-from swarmpy.core.rebalance import REASON, first, plan
-from swarmpy.manager.perform import perform
-from swarmpy.manager.placement_view import around
-from swarmpy.manager.seat import Seat
+from swarmpy.core.model.actions import Evict
+from swarmpy.core.orchestrator.rebalance import REASON, first, plan
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.queries.placement_view import around
 from swarmpy.pb.control_pb2 import RebalanceRequest, RebalanceResponse, TaskMove
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 MOVES = 100
 """At most, unless the request says."""

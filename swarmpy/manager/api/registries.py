@@ -4,10 +4,10 @@ never come out of this API.
 
 from __future__ import annotations
 
-from swarmpy.core.image_name import registry_name
-from swarmpy.core.validate_registry import validate_login
+from swarmpy.core.container.image_name import registry_name
+from swarmpy.core.validation.validate_registry import validate_login
 from swarmpy.errors import NotFound
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,
     ListRegistriesResponse,
@@ -16,7 +16,7 @@ from swarmpy.pb.control_pb2 import (
     LogoutRegistryResponse,
 )
 from swarmpy.pb.objects_pb2 import RegistryCredential
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 
 class Registries:

@@ -6,15 +6,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from swarmpy.core.route_parts import is_further_part
-from swarmpy.core.service_care import FIELDS
+from swarmpy.core.routes.route_parts import is_further_part
+from swarmpy.core.stack.service_care import FIELDS
 from swarmpy.errors import InUse, InvalidInput
 from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.api.volumes import find_volume, let_go, users_of
 from swarmpy.pb.control_pb2 import ObjectName, StackChange
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 CARE = {noun: field for field, noun in FIELDS.items()}

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from swarmpy.core.references import resolve_references
+from swarmpy.core.model.references import resolve_references
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.manager.api.service_rows import restart, resume, return_to, roll_back
 from swarmpy.manager.api.services import edit_service, names_for
-from swarmpy.manager.image_pins import digests_of_revision
-from swarmpy.manager.revisions import record
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.queries.image_pins import digests_of_revision
+from swarmpy.manager.queries.revisions_revisions import record
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,
@@ -18,7 +18,7 @@ from swarmpy.pb.control_pb2 import (
     RollbackServiceRequest,
 )
 from swarmpy.pb.objects_pb2 import Revision, Service
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

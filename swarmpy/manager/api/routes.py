@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from swarmpy.core.http.explain import explain_url
-from swarmpy.core.http.sums import sum_of
-from swarmpy.core.http.table import IngressTable, ingress_table
+from swarmpy.core.routes.explain import explain_url
+from swarmpy.core.routes.stats import sum_of
+from swarmpy.core.routes.table import IngressTable, ingress_table
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.certificates import server_certificates
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.route_troubles import troubles_of
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.leader import Lead
+from swarmpy.manager.queries.route_status import troubles_of
 from swarmpy.pb.control_pb2 import (
     ExplainUrlRequest,
     GetIngressRequest,

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from swarmpy.core.file_versions import sizes
-from swarmpy.core.validate import validate_config, validate_configs
-from swarmpy.manager.api.versioned_files import VersionedFiles
-from swarmpy.manager.seat import Seat
+from swarmpy.core.model.file_versions import sizes
+from swarmpy.core.validation.stack import validate_config, validate_configs
+from swarmpy.manager.api.files import VersionedFiles
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     BatchCreateResponse,
     BatchCreateSecretsRequest,

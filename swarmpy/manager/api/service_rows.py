@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from swarmpy.core.image_pins import (
+from swarmpy.core.container.images import (
     NO_DIGESTS,
     changed_digests,
     digests_for,
@@ -12,8 +12,8 @@ from swarmpy.core.image_pins import (
     restored_pins,
     set_pins,
 )
-from swarmpy.core.mode import in_present_size
-from swarmpy.core.rollout.success import has_come_up, has_failed_to_come_up, has_working_task
+from swarmpy.core.model.service import in_present_size
+from swarmpy.core.update.success import has_come_up, has_failed_to_come_up, has_working_task
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,

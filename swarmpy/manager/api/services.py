@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.core.image_pins import changed_digests, validate_digests
-from swarmpy.core.mode import can_be_scaled, resize
-from swarmpy.core.stack import Names, resolve_references
-from swarmpy.core.stack_services import refuse_ending
-from swarmpy.core.stack_volumes import refuse_misused
-from swarmpy.core.start_order import refuse_circle
-from swarmpy.core.validate import validate_service, validate_service_update
-from swarmpy.core.validate_faults import REPLICAS_MAX
+from swarmpy.core.container.images import changed_digests, validate_digests
+from swarmpy.core.model.service import can_be_scaled, resize
+from swarmpy.core.orchestrator.start_order import refuse_circle
+from swarmpy.core.stack.plan import Names, resolve_references
+from swarmpy.core.stack.services import refuse_ending
+from swarmpy.core.stack.volumes import refuse_misused
+from swarmpy.core.validation.errors import REPLICAS_MAX
+from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, WrongState
 from swarmpy.manager.api.concerned import concerned
 from swarmpy.manager.api.ports import refuse_taken_ports
 from swarmpy.manager.api.service_rows import begin, set_spec
 from swarmpy.manager.api.tally import tally_of
 from swarmpy.manager.api.volumes import let_go_of_service
-from swarmpy.manager.revisions import record
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.volume_claims import finder
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.manager.queries.revisions_revisions import record
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -33,7 +33,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

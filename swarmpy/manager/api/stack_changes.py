@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from swarmpy.core.image_pins import NO_DIGESTS
-from swarmpy.core.stack import Leaves, Present, StackPlan, all_leave, plan
-from swarmpy.core.stack_images import with_digests
-from swarmpy.core.stack_rules import KINDS, RulePlan
+from swarmpy.core.container.images import NO_DIGESTS
+from swarmpy.core.stack.images import with_digests
+from swarmpy.core.stack.objects import KINDS, RulePlan
+from swarmpy.core.stack.plan import Leaves, Present, StackPlan, all_leave, plan
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.concerned import concerned
@@ -17,14 +17,14 @@ from swarmpy.manager.api.file_versions import move_followers
 from swarmpy.manager.api.ports import refuse_taken_ports
 from swarmpy.manager.api.service_rows import begin, set_spec
 from swarmpy.manager.api.volumes import let_go_of_stack
-from swarmpy.manager.perform import perform
-from swarmpy.manager.revisions import record
-from swarmpy.manager.route_troubles import refuse_bad_certificates
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.stack_revisions import remembered
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.queries.revisions import remembered
+from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.queries.route_status import refuse_bad_certificates
 from swarmpy.pb.objects_pb2 import Network, Stack
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 NAME_LABEL = "kubernetes.io/metadata.name"

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from swarmpy.core.forecast import Swarm, forecast
-from swarmpy.core.image_pins import validate_digests
-from swarmpy.core.stack import StackPlan
-from swarmpy.core.validate import validate_stack
+from swarmpy.core.container.images import validate_digests
+from swarmpy.core.stack.forecast import Swarm, forecast
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import Clash
-from swarmpy.manager import stack_revisions
 from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.api.tally import tally_of
-from swarmpy.manager.placement_view import around
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.volume_claims import finder
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.manager.queries import revisions
+from swarmpy.manager.queries.placement_view import around
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -28,7 +28,7 @@ from swarmpy.pb.control_pb2 import (
     TaskForecast,
 )
 from swarmpy.pb.objects_pb2 import Stack
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 
@@ -47,17 +47,17 @@ class Stacks:
             spec, digests = request.spec, dict(request.image_digests)
             validate_digests(digests)
             if request.revision:
-                spec, recorded = stack_revisions.find(tx.view, spec.name, request.revision)
+                spec, recorded = revisions.find(tx.view, spec.name, request.revision)
                 digests = {**recorded, **digests}
             validate_stack(spec)
             changes = StackChanges(self._seat, tx, request.reason)
             stack = changes.begin(spec.name)
-            index = stack_revisions.index(tx.view, stack.id)
+            index = revisions.index(tx.view, stack.id)
             _refuse_moved(spec.name, index, request.check_index)
             with tx.stacks.edit(stack.id) as edited:
                 edited.source = spec.source
             planned = changes.change(spec, stack.id, digests=digests)
-            stack_revisions.record(self._seat, tx, stack, spec, planned, request.reason)
+            revisions.record(self._seat, tx, stack, spec, planned, request.reason)
             forecasts = self._forecast(tx, planned) if request.dry_run else []
             return DeployStackResponse(
                 stack=stack, changes=planned.changes, index=index, forecasts=forecasts
@@ -69,7 +69,7 @@ class Stacks:
         view = self._seat.store.view
         stack = view.stacks.resolve(request.spec.name)
         answer.stack.CopyFrom(stack)
-        answer.index = stack_revisions.index(view, stack.id)
+        answer.index = revisions.index(view, stack.id)
         answer.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
@@ -99,7 +99,7 @@ class Stacks:
     ) -> ListStackRevisionsResponse:
         view = await self._seat.read()
         stack = view.stacks.resolve(request.stack)
-        return ListStackRevisionsResponse(revisions=stack_revisions.history(view, stack.id))
+        return ListStackRevisionsResponse(revisions=revisions.history(view, stack.id))
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
         view = await self._seat.read()

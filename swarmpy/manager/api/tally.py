@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.core.job_run import is_done
-from swarmpy.core.mode import REPLICATED_JOB, is_job, mode_of, size_of
-from swarmpy.core.present_run import is_of_this_version
-from swarmpy.core.reach import is_up
-from swarmpy.core.slots import slots_of
-from swarmpy.core.task_life import wants_to_run
+from swarmpy.core.model.job_status import is_done
+from swarmpy.core.model.present_run import is_of_this_version
+from swarmpy.core.model.reach import is_up
+from swarmpy.core.model.service import REPLICATED_JOB, is_job, mode_of, size_of
+from swarmpy.core.model.slots import slots_of
+from swarmpy.core.model.task import wants_to_run
 from swarmpy.pb.control_pb2 import ServiceTally
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.view import View

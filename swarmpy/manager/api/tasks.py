@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.pod import all_containers
-from swarmpy.core.step import wanted_stopped
-from swarmpy.core.task_life import is_live, wants_to_run
-from swarmpy.core.validate_faults import Faults
-from swarmpy.manager.api.find import find_node, find_task
-from swarmpy.manager.seat import Seat
+from swarmpy.core.container.step import wanted_stopped
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.task import is_live, wants_to_run
+from swarmpy.core.validation.errors import Faults
+from swarmpy.manager.api.lookup import find_node, find_task
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     GetTaskRequest,
     ListTasksRequest,
@@ -19,7 +19,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.api.find import find_node
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateTokenRequest,
     CreateTokenResponse,
@@ -16,7 +16,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import JoinToken
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.security.tokens import SECRET_BYTES, hash_secret, mint
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 TTL_S = 3600.0
 TTL_MAX_S = 365 * 86400.0

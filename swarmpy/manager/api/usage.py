@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.core.task_life import is_running
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.measuring import rates
-from swarmpy.manager.seat import Seat
+from swarmpy.core.model.task import is_running
+from swarmpy.manager.brokers.measuring import rates
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.pb.control_pb2 import MeasureTasksRequest, MeasureTasksResponse, TaskUse
 
 BETWEEN_S = 1.0

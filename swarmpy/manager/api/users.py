@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.file_versions import REFERENCES, family_of, refers_to
-from swarmpy.core.references import task_spec
+from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
+from swarmpy.core.model.references import task_spec
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Secret, Service
 from swarmpy.store.view import View

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.ordinals import wanted_slots
-from swarmpy.core.references import task_spec
-from swarmpy.core.task_life import is_live
-from swarmpy.core.tell import task_name
-from swarmpy.core.validate_volume import validate_volume
-from swarmpy.core.volume_reattach import can_be_reattached, check_reattach, owner_id, reattach
-from swarmpy.core.volumes import is_made_for_a_slot, mounted
+from swarmpy.core.allocator.volume_reattach import (
+    can_be_reattached,
+    check_reattach,
+    owner_id,
+    reattach,
+)
+from swarmpy.core.model.events import task_name
+from swarmpy.core.model.ordinals import wanted_slots
+from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.task import is_live
+from swarmpy.core.model.volumes import is_made_for_a_slot, mounted
+from swarmpy.core.validation.validate_volume import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
-from swarmpy.manager.api.find import find_node
-from swarmpy.manager.perform import perform
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.volume_claims import finder
+from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.volume_claims import finder
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -33,7 +38,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PENDING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 _WAITING = (TASK_STATE_NEW, TASK_STATE_PENDING)

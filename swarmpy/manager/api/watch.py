@@ -7,8 +7,8 @@ from typing import Any
 
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.secrets import without_data
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
+from swarmpy.manager.context import Seat
+from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import RemovedRow, WatchBatch, WatchChange, WatchRequest
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange

@@ -7,21 +7,21 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 import structlog
 
-from swarmpy.core.lan import ANOTHER_SUBNET, clashes
-from swarmpy.core.protocol_versions import SUPPORTED, to_wire
-from swarmpy.core.tell import port_name
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.model.events import port_name
+from swarmpy.core.network.host_subnets import ANOTHER_SUBNET, clashes
 from swarmpy.errors import InvalidInput, TimedOut
-from swarmpy.manager.credential_check import require_valid
+from swarmpy.manager.auth.credential_check import require_valid
+from swarmpy.manager.auth.permission import require_node
+from swarmpy.manager.cancel_scope import until_first_ends
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.liveness import store_state
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.version_check import VersionCheck
 from swarmpy.manager.dispatcher.volume_inventory import record_inventory
 from swarmpy.manager.events import name_of, tell_of_node
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.leash import until_first_ends
-from swarmpy.manager.permission import require_node
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
+from swarmpy.manager.leader import Lead
+from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     Hello,
@@ -32,7 +32,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 log = structlog.get_logger()
 

@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from swarmpy.core.file_versions import (
+from swarmpy.core.container.image_name import images_of, registry_of
+from swarmpy.core.model.file_versions import (
     config_references,
     is_live,
     newest_id,
     newest_of,
     secret_references,
 )
-from swarmpy.core.http.role import routes_http
-from swarmpy.core.image_name import images_of, registry_of
+from swarmpy.core.routes.role import routes_http
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.pb.dispatcher_pb2 import (

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.balancer import balancer_endpoints, is_asked
-from swarmpy.core.labels import label_texts
-from swarmpy.core.node_life import is_down
-from swarmpy.core.service_endpoints import is_told_everywhere, service_endpoints
-from swarmpy.core.task_life import is_running
-from swarmpy.core.task_ports import any_encrypted
+from swarmpy.core.model.labels import label_texts
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.task import is_running
+from swarmpy.core.network.balancer import balancer_endpoints, is_asked
+from swarmpy.core.network.endpoints import is_told_everywhere, service_endpoints
+from swarmpy.core.network.task_ports import any_encrypted
 from swarmpy.manager.dispatcher.guards import Guards
-from swarmpy.manager.selected import selected
+from swarmpy.manager.queries.selectors import selected
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task
 from swarmpy.store.view import View

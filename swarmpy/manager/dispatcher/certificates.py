@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.file_versions import newest_of
+from swarmpy.core.model.file_versions import newest_of
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.store.view import View

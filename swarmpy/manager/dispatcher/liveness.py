@@ -20,13 +20,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import structlog
 
 from swarmpy.errors import Conflict, StorageFull
-from swarmpy.manager.dispatcher.roster import Roster
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session_registry import Roster
 from swarmpy.manager.events import name_of, tell_of_node
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY, NodeState
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 log = structlog.get_logger()
 

@@ -6,15 +6,15 @@ from collections.abc import Callable
 
 import structlog
 
-from swarmpy.core.ca_rotation import trusted_roots
+from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.credential_check import require_valid
+from swarmpy.manager.auth.credential_check import require_valid
+from swarmpy.manager.auth.join import Enrollment, sign
+from swarmpy.manager.auth.permission import require_manager, require_node
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.session import role_due
-from swarmpy.manager.enroll import Enrollment, sign
 from swarmpy.manager.events import tell_of_node
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.permission import require_manager, require_node
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.pb.dispatcher_pb2 import (
     JoinQuorumRequest,
     JoinQuorumResponse,
@@ -26,7 +26,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import NodeCa
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 log = structlog.get_logger()
 

@@ -11,8 +11,9 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 
-from swarmpy.core.ca_rotation import update_for_nodes
+from swarmpy.core.auth.ca_rotation import update_for_nodes
 from swarmpy.errors import Unavailable
+from swarmpy.manager.cancel_scope import Leash
 from swarmpy.manager.dispatcher.assignments import (
     Held,
     addition,
@@ -23,8 +24,7 @@ from swarmpy.manager.dispatcher.assignments import (
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.gossip_access import access_of, addresses_for
-from swarmpy.manager.leash import Leash
-from swarmpy.manager.serving import Send
+from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
     AssignmentDiff,
     CaUpdate,

@@ -13,18 +13,18 @@ from collections.abc import Iterable
 
 import structlog
 
-from swarmpy.core.pod_events import pod_events
-from swarmpy.core.task_life import may_become
+from swarmpy.core.model.task import may_become
+from swarmpy.core.orchestrator.pod_events import pod_events
 from swarmpy.errors import Conflict, StorageFull
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.duty import FULL_DISK_RETRY_S
 from swarmpy.manager.dispatcher.session import Session
-from swarmpy.manager.duty import FULL_DISK_RETRY_S
-from swarmpy.manager.image_pins import pin
-from swarmpy.manager.perform import perform
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.queries.image_pins import pin
 from swarmpy.pb.dispatcher_pb2 import TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_REJECTED
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 log = structlog.get_logger()
 

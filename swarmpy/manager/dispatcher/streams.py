@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.permission import require_node
-from swarmpy.manager.seat import Seat
-from swarmpy.manager.serving import Send
+from swarmpy.manager.auth.permission import require_node
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
+from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import ExecOutput, LogChunk, PublishLogsResponse
 from swarmpy.rpc.peer import Peer
 

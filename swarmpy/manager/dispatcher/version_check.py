@@ -9,7 +9,7 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.protocol_versions import (
+from swarmpy.core.cluster.protocol_versions import (
     GOSSIP,
     SUPPORTED,
     TUNNEL,
@@ -20,12 +20,12 @@ from swarmpy.core.protocol_versions import (
     require_compatible,
 )
 from swarmpy.errors import WrongState
+from swarmpy.manager.context import Seat
 from swarmpy.manager.events import tell_of_node
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 from swarmpy.rpc.peer import Peer
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 log = structlog.get_logger()
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from swarmpy.core.volume_reattach import can_be_reattached, owner_id, replaces
-from swarmpy.manager.dispatcher.roster import Roster
-from swarmpy.manager.seat import Seat
+from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id, replaces
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session_registry import Roster
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory
-from swarmpy.store.editor import Editor
+from swarmpy.store.transaction import Editor
 
 
 async def record_inventory(

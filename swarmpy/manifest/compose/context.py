@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarmpy.core.image_build import ImageBuild
+from swarmpy.core.container.image_build import ImageBuild
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.traefik.routers import Elsewhere
 from swarmpy.manifest.tree import Place

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypeVar
 
-from swarmpy.manifest.compose import shared_network
-from swarmpy.manifest.compose.container import Surroundings
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.dependencies import (
+from swarmpy.manifest.compose.files import Declared, read_declared
+from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
+from swarmpy.manifest.compose.routes import read_routes
+from swarmpy.manifest.compose.service import shared_network
+from swarmpy.manifest.compose.service.container import Surroundings
+from swarmpy.manifest.compose.service.dependencies import (
     check_dependencies,
     let_end,
     link,
     read_links,
 )
-from swarmpy.manifest.compose.files import Declared, read_declared
-from swarmpy.manifest.compose.jobs import read_job
-from swarmpy.manifest.compose.mounts import lend, read_borrowed
-from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
-from swarmpy.manifest.compose.routes import read_routes
-from swarmpy.manifest.compose.service import read_service
+from swarmpy.manifest.compose.service.jobs import read_job
+from swarmpy.manifest.compose.service.mounts import lend, read_borrowed
+from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import Fields

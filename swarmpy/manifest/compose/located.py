@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from swarmpy.core.validate import faults_of_stack
+from swarmpy.core.validation.stack import faults_of_stack
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.protocol import TCP
+from swarmpy.core.model.protocol import TCP
 from swarmpy.manifest.tree import Entry, Fields, Items, Scalar, Value
 
 REPLACED = frozenset({"command", "entrypoint", "test"})

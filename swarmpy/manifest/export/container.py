@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from swarmpy.manifest.compose.container import PULL_POLICIES
 from swarmpy.manifest.compose.files import CHANGES
-from swarmpy.manifest.compose.mounts import TYPES
+from swarmpy.manifest.compose.service.container import PULL_POLICIES
+from swarmpy.manifest.compose.service.mounts import TYPES
 from swarmpy.manifest.export.words import copy_of, duration, left, said, size, take, word
 from swarmpy.pb.specs_pb2 import ContainerSpec, DeviceRequest, EnvironmentSource, HostOptions
 from swarmpy.pb.types_pb2 import (

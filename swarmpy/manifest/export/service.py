@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from swarmpy.core.protocol import PROTOCOLS
-from swarmpy.core.schedule.rank import STRATEGIES
-from swarmpy.core.schedule.taint import EFFECTS
-from swarmpy.manifest.compose.cron import POLICIES
-from swarmpy.manifest.compose.dependencies import CONDITIONS as WAITS
-from swarmpy.manifest.compose.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
-from swarmpy.manifest.compose.placement import OPERATORS
-from swarmpy.manifest.compose.pods import RESTARTS
-from swarmpy.manifest.compose.ports import MODES
+from swarmpy.core.model.protocol import PROTOCOLS
+from swarmpy.core.scheduler.score import STRATEGIES
+from swarmpy.core.scheduler.taint import EFFECTS
+from swarmpy.manifest.compose.service.cron import POLICIES
+from swarmpy.manifest.compose.service.dependencies import CONDITIONS as WAITS
+from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
+from swarmpy.manifest.compose.service.placement import OPERATORS
+from swarmpy.manifest.compose.service.pods import RESTARTS
+from swarmpy.manifest.compose.service.ports import MODES
 from swarmpy.manifest.export.container import Short, written_container
 from swarmpy.manifest.export.words import (
     budget,

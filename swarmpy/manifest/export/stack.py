@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from swarmpy.core.overlay import MTU_OPTION
+from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
 from swarmpy.manifest.compose.volumes import RETENTIONS, SCOPES
 from swarmpy.manifest.export.routes import write_routes

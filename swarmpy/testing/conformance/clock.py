@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from swarmpy.seams import Clock
+from swarmpy.interfaces import Clock
 
 Promise: TypeAlias = Callable[[Clock], Awaitable[None]]
 

@@ -8,9 +8,9 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Protocol, TypeAlias
 
-from swarmpy.core.protocol import UDP
-from swarmpy.core.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
-from swarmpy.seams import DataPlane
+from swarmpy.core.model.protocol import UDP
+from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Virtual, VirtualPort
+from swarmpy.interfaces import DataPlane
 
 TASKS = ("a", "b", "c")
 NOBODY = ""

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeAlias
 
-from swarmpy.seams import Disk
+from swarmpy.interfaces import Disk
 
 Promise: TypeAlias = Callable[[Disk, Path], Awaitable[None]]
 """Takes a disk and an empty directory of it that need not exist yet."""

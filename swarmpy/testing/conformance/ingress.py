@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from typing import Protocol, TypeAlias
 
-from swarmpy.core.http.table import IngressTable
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.interfaces.ingress import Ingress
 from swarmpy.pb.http_pb2 import (
     HttpMatch,
     HttpRoute,
@@ -14,7 +15,6 @@ from swarmpy.pb.http_pb2 import (
     Upstream,
     UpstreamPool,
 )
-from swarmpy.seams.ingress import Ingress
 
 TASKS = ("a", "b")
 NOBODY = ""

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.errors import NotFound
+from swarmpy.interfaces import GossipPicture, Neighbours
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_HEALTHY,
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_LEFT,
     GossipEndpoint,
 )
-from swarmpy.seams import GossipPicture, Neighbours
 
 SOON_S = 20.0
 """Far more than anything takes to be known to two nodes."""

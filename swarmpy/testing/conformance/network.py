@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from swarmpy.seams import PeerNetwork
+from swarmpy.interfaces import PeerNetwork
 
 SOON_S = 20.0
 """Far more than a link takes to come up on any network."""

@@ -7,8 +7,8 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import TypeAlias
 
-from swarmpy.core.overlay import OverlayNetwork
-from swarmpy.seams import Bridge, Overlay
+from swarmpy.core.network.overlay import OverlayNetwork
+from swarmpy.interfaces import Bridge, Overlay
 
 MakeOverlay: TypeAlias = Callable[[], Overlay]
 """Makes the overlay of one and the same node, as each life of its daemon does."""

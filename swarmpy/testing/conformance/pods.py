@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import aclosing
 
-from swarmpy.core.pod import SANDBOX
+from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import TaskSpec

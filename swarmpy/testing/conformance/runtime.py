@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TypeAlias
 
-from swarmpy.core.container import Container
+from swarmpy.core.container.state import Container
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
+from swarmpy.interfaces import Dependencies, Runtime, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PortConfig
-from swarmpy.seams import Dependencies, Runtime, Usage
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import UP, Behaviour
 

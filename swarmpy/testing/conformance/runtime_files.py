@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
-from swarmpy.seams import Dependencies
 from swarmpy.testing.conformance.behaviour import Behaviour
 from swarmpy.testing.conformance.runtime import Bench, Promise
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from swarmpy.errors import WrongState
+from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
-from swarmpy.seams import Dependencies
 from swarmpy.testing.conformance.behaviour import Behaviour
 from swarmpy.testing.conformance.runtime import GRACE_S, Bench, Promise, refuses
 

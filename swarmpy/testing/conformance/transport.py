@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 import grpc
 
 from swarmpy.errors import Conflict, NotFound, SwarmPyError, TimedOut, Unavailable, WrongState
+from swarmpy.interfaces import Transport
 from swarmpy.pb.control_pb2 import GetNodeRequest, WatchRequest
 from swarmpy.pb.control_pb2_grpc import ControlStub, add_ControlServicer_to_server
 from swarmpy.pb.dispatcher_pb2 import (
@@ -25,7 +26,6 @@ from swarmpy.pb.dispatcher_pb2_grpc import (
     add_DispatcherServicer_to_server,
 )
 from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
-from swarmpy.seams import Transport
 from swarmpy.testing.conformance.echo_servicer import Servicer, new_servicer
 from swarmpy.testing.rpc_frames import END_OF_STREAM
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.gossip.events import EndpointChanged, Event, Key, MemberDead
+from swarmpy.gossip.swim.events import EndpointChanged, Event, Key, MemberDead
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.testing.gossip_sim.machine import Machine
 from swarmpy.testing.gossip_sim.story import GossipStory

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import Profile
+from swarmpy.core.cluster.gossip_profile import Profile
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_pb2 import GossipMember
 
 NEVER = float("inf")

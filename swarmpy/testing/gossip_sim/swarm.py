@@ -12,10 +12,10 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Any, TypeAlias
 
-from swarmpy.core.gossip.desk import OVERHEAD_BYTES, PACKET_BYTES
-from swarmpy.core.gossip.events import Event
-from swarmpy.core.gossip.gossip import Gossip
-from swarmpy.core.gossip.profile import DEFAULT, Profile
+from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
+from swarmpy.gossip.swim.context import OVERHEAD_BYTES, PACKET_BYTES
+from swarmpy.gossip.swim.events import Event
+from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_pb2 import GossipFrame, GossipPacket
 from swarmpy.testing.gossip_sim.machine import NEVER, Machine
 from swarmpy.testing.gossip_sim.weather import Weather

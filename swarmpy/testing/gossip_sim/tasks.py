@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from swarmpy.core.gossip.events import Key
+from swarmpy.gossip.swim.events import Key
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_HEALTHY,
     GOSSIP_HEALTH_STARTING,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.raft.adapter import Core, Role
-from swarmpy.raft.log import RaftLog
 from swarmpy.raft.node import RaftNode
+from swarmpy.raft.pysyncobj_adapter import Core, Role
+from swarmpy.raft.storage.log import RaftLog
 
 
 def log_of(node: RaftNode) -> RaftLog:

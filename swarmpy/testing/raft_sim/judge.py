@@ -18,8 +18,8 @@ from __future__ import annotations
 import zlib
 from collections.abc import Iterable, Mapping
 
-from swarmpy.raft.commands import TRANSACTION
 from swarmpy.raft.node import RaftNode
+from swarmpy.raft.storage.commands import TRANSACTION
 from swarmpy.testing.raft_sim.anatomy import (
     core_of,
     holds_durably,

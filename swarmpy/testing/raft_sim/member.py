@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from swarmpy.errors import StorageCorrupt, SwarmPyError, Unavailable
 from swarmpy.raft.node import RaftNode
-from swarmpy.raft.sealing import Sealing
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage.sealing import Sealing
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.raft_sim.clock import DriftingClock

@@ -11,7 +11,7 @@ from swarmpy.cli.kubectl.port_forward import _forward
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.errors import NotFound, PermissionDenied, Unavailable, WrongState
-from swarmpy.facade.kubernetes.pod_ports import pod_ports
+from swarmpy.kubernetes.pod_ports import pod_ports
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, PortBinding
 from swarmpy.testing import builders
 from tests.manager.one_manager import put

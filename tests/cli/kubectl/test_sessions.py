@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from swarmpy.cli import when
 from swarmpy.cli.main import app
+from swarmpy.cli.output import time
 from tests.cli.kubectl.sample import NOON_MS, stock
 from tests.client.fake_control import FakeControl
 from tests.client.served import served
@@ -29,7 +29,7 @@ def replayed(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
     """Return a session with what is said now; one swarm serves its commands in turn."""
     control = FakeControl()
     stock(control)
-    patch.setattr(when, "now_ms", lambda: NOON_MS)
+    patch.setattr(time, "now_ms", lambda: NOON_MS)
     with served(control, directory / "s.sock") as address:
         patch.setenv("SWARMPY_HOST", address)
         patch.delenv("SWARMPY_DEBUG", raising=False)

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
-from swarmpy.core.overlay import OverlayNetwork, mac_of
+from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.vxlan import LOOK_AGAIN_S, VxlanOverlay
 from swarmpy.dataplane.overlay.wireguard import Carrier
-from swarmpy.seams import Bridge
+from swarmpy.interfaces import Bridge
 from tests import cable
 from tests.machine import ip, one_machine, vxlan_overlay
 from tests.manager.hand_clock import HandClock

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from swarmpy.dataplane.overlay.wireguard import WireGuardProgram
-from swarmpy.seams import Bridge
+from swarmpy.interfaces import Bridge
 from tests.dataplane.wireguard.machines import End, two_machines
 from tests.machine import ip
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.replay import WIDTH
+from swarmpy.core.network.replay import WIDTH
 from swarmpy.dataplane.wireguard.handshake import INITIATION, RESPONSE, TRANSPORT, public_of
 from swarmpy.dataplane.wireguard.peer import GIVE_UP_S, REJECT_AFTER_S, REKEY_AFTER_S, WAITING_MAX
 from tests.dataplane.wireguard.pair import ADDRESSES, Pair, packet

@@ -10,9 +10,9 @@ import pytest
 from swarmpy.client.picture import Picture
 from swarmpy.client.streams import Changes
 from swarmpy.errors import InvalidManifest
-from swarmpy.facade.kubernetes.ingress import ingresses
-from swarmpy.facade.kubernetes.swarm import Swarm
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.encode.cluster import Swarm
+from swarmpy.kubernetes.encode.ingress_ingress import ingresses
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, Stack
 

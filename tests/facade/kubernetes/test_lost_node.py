@@ -8,10 +8,10 @@ import pytest
 
 from swarmpy.client.picture import Picture
 from swarmpy.client.streams import Changes
-from swarmpy.facade.kubernetes.pod import pods
-from swarmpy.facade.kubernetes.pod_columns import POD_COLUMNS
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.facade.kubernetes.workload import daemon_sets
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.pod_columns import POD_COLUMNS
+from swarmpy.kubernetes.encode.pod_pod import pods
+from swarmpy.kubernetes.encode.workload import daemon_sets
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     TASK_STATE_COMPLETE,

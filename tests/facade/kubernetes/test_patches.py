@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.patches import PATCHES
+from swarmpy.kubernetes.update.patch import PATCHES
 
 WEB = {"containers": [{"name": "web", "image": "a", "env": [{"name": "A", "value": "1"}]}]}
 

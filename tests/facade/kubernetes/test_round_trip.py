@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from swarmpy.core.requests import reservations_of
-from swarmpy.facade.kubernetes.kinds import KINDS
-from swarmpy.facade.kubernetes.pod_spec import pod_spec
-from swarmpy.facade.kubernetes.swarm import Object, Swarm
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.core.model.requests import reservations_of
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.encode.pod_spec import pod_spec
 from tests.cli.kubectl.sample import sample_picture
 
 WRITTEN_BY_THE_SWARM = {"Node", "Event", "PersistentVolume"}

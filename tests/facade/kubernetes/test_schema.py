@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from kubernetes.client import models
 
-from swarmpy.facade.kubernetes.kind import Kind
-from swarmpy.facade.kubernetes.kinds import KINDS
-from swarmpy.facade.kubernetes.swarm import Swarm
+from swarmpy.kubernetes.encode.cluster import Swarm
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.kinds import KINDS
 from tests.cli.kubectl.sample import sample_picture
 
 WITHOUT_CONTENT = "Secret"

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.selector import field_selector, label_selector
+from swarmpy.kubernetes.encode.selectors import field_selector, label_selector
 
 LABELS = {"app": "web", "tier": "front", "example.com/gpu": ""}
 

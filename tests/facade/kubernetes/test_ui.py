@@ -6,9 +6,9 @@ import re
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.api.place import place_of
-from swarmpy.facade.kubernetes.kinds import KINDS
-from swarmpy.facade.kubernetes.ui.files import FILES, ROOT, file_of
+from swarmpy.kubernetes.apiserver.place import place_of
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.ui.files import FILES, ROOT, file_of
 
 
 def test_every_kind_is_on_the_page_once_and_where_the_page_looks() -> None:

@@ -7,7 +7,7 @@ import pytest
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.configs import Configs
 from swarmpy.manager.api.cron_jobs import CronJobs
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateConfigRequest,
     CreateCronJobRequest,

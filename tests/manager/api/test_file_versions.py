@@ -10,8 +10,8 @@ from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.secrets import Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.outdated_files import OutdatedFiles
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.outdated_files import OutdatedFiles
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
     BatchCreateSecretsRequest,

@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.image_pins import digests_for
-from swarmpy.core.stack_history import rollback_target
+from swarmpy.core.container.images import digests_for
+from swarmpy.core.stack.history import rollback_target
 from swarmpy.errors import ImageMissing, InvalidInput
 from swarmpy.manager.api.images import RESOLVE_TIMEOUT_S, Images
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.needs import needs_of
+from swarmpy.manager.auth.rbac import needs_of
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.pb.specs_pb2 import StackSpec

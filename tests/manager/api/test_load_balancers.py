@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.errors import AlreadyExists, Conflict, InvalidInput, NotFound
 from swarmpy.manager.api.load_balancers import LoadBalancers
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,
     GetLoadBalancerRequest,

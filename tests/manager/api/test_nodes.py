@@ -7,10 +7,10 @@ import pytest
 from swarmpy.errors import AlreadyExists, Ambiguous, Clash, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.events import Events
 from swarmpy.manager.api.explain import Explain
-from swarmpy.manager.api.find import find_node, find_target, find_task
+from swarmpy.manager.api.lookup import find_node, find_target, find_task
 from swarmpy.manager.api.networks import Networks
 from swarmpy.manager.api.tasks import Tasks
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
     ExplainRequest,

@@ -8,7 +8,7 @@ import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.objects import Objects
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
     APPLY_MODE_REPLACE,

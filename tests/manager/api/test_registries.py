@@ -9,9 +9,9 @@ import pytest
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.watch import Watch
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.assignments import held_by
 from swarmpy.manager.dispatcher.balancers import Balancers
-from swarmpy.manager.seat import Seat
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,
     LoginRegistryRequest,

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.actions import SetRollout
-from swarmpy.core.reap import reap
+from swarmpy.core.model.actions import SetRollout
+from swarmpy.core.orchestrator.reaper import reap
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
-from swarmpy.manager.perform import perform
-from swarmpy.manager.revisions import REVISIONS_KEPT
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.queries.revisions_revisions import REVISIONS_KEPT
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ListRevisionsRequest,

@@ -7,9 +7,9 @@ import pytest
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.routes import Routes
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.host_certificates import LIFETIME_S, HostCertificates
-from swarmpy.manager.lead import Lead
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificates
+from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     ExplainUrlRequest,

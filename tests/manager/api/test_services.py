@@ -18,7 +18,7 @@ from swarmpy.errors import (
 )
 from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,

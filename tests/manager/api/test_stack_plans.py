@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.stack_history import REVISIONS_KEPT
+from swarmpy.core.stack.history import REVISIONS_KEPT
 from swarmpy.errors import Clash, NotFound
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.cron.cron_job import new_run
+from swarmpy.core.orchestrator.cron import new_run
 from swarmpy.errors import InUse, InvalidInput, NotFound
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
-from swarmpy.manager.api.find import find_task
+from swarmpy.manager.api.lookup import find_task
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.api.volumes import Volumes
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     CreateVolumeRequest,

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.api.watch import COMMITS_WAITING, Watch
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import WatchBatch, WatchRequest
 from swarmpy.pb.objects_pb2 import Event, Stack
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING

@@ -16,7 +16,7 @@ from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.api.tokens import Tokens
 from swarmpy.manager.api.watch import Watch
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateConfigRequest,
     CreateSecretRequest,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.node_life import takes_new_tasks
+from swarmpy.core.model.node import takes_new_tasks
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import EngineReport
 from swarmpy.pb.objects_pb2 import Node

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from swarmpy.core.selector import selects
+from swarmpy.core.model.selector import selects
 from swarmpy.manager.dispatcher.guards import Guards
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (
@@ -75,7 +75,7 @@ def test_a_task_that_comes_costs_its_own_stack_s_policy_however_many_there_are(
         asked.append(selector)
         return selects(selector, labels)
 
-    monkeypatch.setattr("swarmpy.core.policy.selects", counted)
+    monkeypatch.setattr("swarmpy.core.network.policy.selects", counted)
     news = change(view, "tasks", "new", task(STACKS * 50))
     assert guards.follow(view, [Commit(2, (news,))]) == {"n0"}
     assert 0 < len(asked) < 10

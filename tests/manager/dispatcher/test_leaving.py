@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.manager.dispatcher.leaving import Leaving
+from swarmpy.manager.dispatcher.endpoint_drain import Leaving
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from swarmpy.manager.dispatcher.roster import Roster
-from swarmpy.manager.seat import Seat
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session_registry import Roster
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, TASK_STATE_RUNNING, FileReference

@@ -7,9 +7,9 @@ from itertools import count
 import pytest
 
 from swarmpy.errors import InvalidInput, NotLeader, PermissionDenied, Unavailable, WrongState
+from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.session import DIFF_ENTRIES, REQUESTS_WAITING, Session
 from swarmpy.manager.removal import remember_removed
-from swarmpy.manager.seat import Seat
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, ManagerMessage
 from swarmpy.pb.objects_pb2 import ClosedPort, Network

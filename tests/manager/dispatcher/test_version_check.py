@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmpy.core.node_life import is_incompatible
-from swarmpy.core.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
+from swarmpy.core.model.node import is_incompatible
 from swarmpy.errors import WrongState
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from tests.manager.fake_agent import FakeAgent

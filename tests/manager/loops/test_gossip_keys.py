@@ -1,9 +1,9 @@
 from __future__ import annotations
 
-from swarmpy.core.gossip_keys import ROTATE_EVERY_MS, SPREAD_MS, SPREAD_SOON_MS
-from swarmpy.manager.loops.gossip_keys import GossipKeyDuty
+from swarmpy.core.cluster.keyring import ROTATE_EVERY_MS, SPREAD_MS, SPREAD_SOON_MS
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.gossip_keys import GossipKeyDuty
 from swarmpy.manager.removal import remember_removed
-from swarmpy.manager.seat import Seat
 from tests.manager.one_manager import GOSSIP_KEY, leading_seat
 from tests.manager.stopped_clock import StoppedClock
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.ids import IdSource
-from swarmpy.manager.loops.placement import PLACEMENT_LOOPS
+from swarmpy.manager.controllers.placement import PLACEMENT_LOOPS
 from swarmpy.pb.objects_pb2 import Cluster, Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
@@ -20,8 +20,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PENDING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.store.editor import Editor
 from swarmpy.store.store import Store
+from swarmpy.store.transaction import Editor
 from tests.core.placement_rows import mesh, network, node, service, task
 from tests.manager.hand_clock import HandClock, settle
 

@@ -11,7 +11,7 @@ import yaml
 from google.protobuf.json_format import MessageToDict
 
 from swarmpy.errors import SwarmPyError
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 
 CASES = sorted(
     path for path in (Path(__file__).parent / "cases").iterdir() if path.suffix != ".txt"

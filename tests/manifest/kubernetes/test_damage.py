@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.errors import InvalidInput
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 from tests.manifest.kubernetes.recorded import CASES
 
 WHOLE = ("around", "deployment", "node-agent", "pod", "traffic", "workloads")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from swarmpy.manifest.kubernetes.load import load_objects
+from swarmpy.kubernetes.decode.load import load_objects
 
 NAMES = ("configmap", "cronjob", "deployment-green", "secrets", "service")
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.manifest.kubernetes.asked import AskedObject
-from swarmpy.manifest.kubernetes.results import results
+from swarmpy.kubernetes.decode.asked import AskedObject
+from swarmpy.kubernetes.decode.results import results
 from swarmpy.manifest.tree import Place
 from swarmpy.pb.control_pb2 import ObjectName, StackChange
 

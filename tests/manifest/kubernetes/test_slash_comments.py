@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.kubernetes.load import load_objects
-from swarmpy.manifest.kubernetes.slash_comments import read_tolerantly
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.decode.slash_comments import read_tolerantly
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Fields, Items
 

@@ -12,9 +12,9 @@ import yaml
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
-from swarmpy.facade.kubernetes.api.server import Api
+from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.forwarding import FOR_ACCOUNT
-from swarmpy.manifest.kubernetes.load import load_objects
 from swarmpy.testing.memory_transport import MemoryTransport
 from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
 from swarmpy.testing.virtual_loop import run

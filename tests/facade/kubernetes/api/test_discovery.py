@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.api.discovery import answer, versions
-from swarmpy.facade.kubernetes.api.place import place_of
+from swarmpy.kubernetes.apiserver.discovery import answer, versions
+from swarmpy.kubernetes.apiserver.place import place_of
 
 
 def _of(version: str) -> list[dict[str, Any]]:

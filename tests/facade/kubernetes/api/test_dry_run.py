@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 
-from swarmpy.facade.kubernetes.api import discovery
-from swarmpy.facade.kubernetes.api.binary import MAGIC
-from swarmpy.facade.kubernetes.api.reviews import REVIEWS
-from swarmpy.facade.kubernetes.kinds import KINDS
+from swarmpy.kubernetes.apiserver import discovery
+from swarmpy.kubernetes.apiserver.binary import MAGIC
+from swarmpy.kubernetes.apiserver.reviews import REVIEWS
+from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.pb import control_pb2, dispatcher_pb2, join_pb2, local_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE

@@ -3,7 +3,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from swarmpy.facade.kubernetes.api.last_applied import ANNOTATION, LastApplied, without_annotation
+from swarmpy.kubernetes.apiserver.last_applied import ANNOTATION, LastApplied, without_annotation
 
 WEB: dict[str, Any] = {
     "apiVersion": "apps/v1",

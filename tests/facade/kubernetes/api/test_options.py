@@ -8,7 +8,7 @@ import pytest
 from starlette.datastructures import QueryParams
 
 from swarmpy.errors import InvalidInput
-from swarmpy.facade.kubernetes.api.options import reject_dry_run
+from swarmpy.kubernetes.apiserver.options import reject_dry_run
 from tests.facade.kubernetes.api.simulated import (
     APPS,
     CORE,

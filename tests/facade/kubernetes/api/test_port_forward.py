@@ -9,9 +9,9 @@ from typing import Any, cast
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.facade.kubernetes.api.port_forward import TUNNEL, forward
-from swarmpy.facade.kubernetes.api.spdy import Spdy
-from swarmpy.facade.kubernetes.pod_ports import Ends, PodPorts
+from swarmpy.kubernetes.apiserver.port_forward import TUNNEL, forward
+from swarmpy.kubernetes.apiserver.spdy import Spdy
+from swarmpy.kubernetes.pod_ports import Ends, PodPorts
 from tests.facade.kubernetes.api.test_spdy import Kubectl
 
 

@@ -15,7 +15,7 @@ import pytest
 import uvicorn
 
 from swarmpy.client.client import Client
-from swarmpy.facade.kubernetes.api.server import Api
+from swarmpy.kubernetes.apiserver.server import Api
 from swarmpy.task_group import TaskGroup
 from tests.cli.kubectl.sample import NOON_MS, stock
 from tests.client.fake_control import FakeControl, serving

@@ -5,7 +5,7 @@ import zlib
 
 import pytest
 
-from swarmpy.facade.kubernetes.api.spdy import DICTIONARY, OPEN, Frame, Spdy
+from swarmpy.kubernetes.apiserver.spdy import DICTIONARY, OPEN, Frame, Spdy
 
 BY_KUBECTL = bytes.fromhex(
     "800300010000003d0000000100000000000078f9e3c6a7c202253a703a2b294a4dcc851625aca9a0808614cb45a024"

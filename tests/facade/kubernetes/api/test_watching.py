@@ -4,9 +4,9 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Any
 
 from swarmpy.errors import Unavailable
-from swarmpy.facade.kubernetes.api.place import place_of
-from swarmpy.facade.kubernetes.api.reading import REMEMBERED, Listing, Listings
-from swarmpy.facade.kubernetes.api.watching import Watch
+from swarmpy.kubernetes.apiserver.place import place_of
+from swarmpy.kubernetes.apiserver.reading import REMEMBERED, Listing, Listings
+from swarmpy.kubernetes.apiserver.watching import Watch
 
 PODS = place_of("/api/v1/namespaces/shop/pods")
 

@@ -1,0 +1,112 @@
+"""Tries what this node's containers and clients meet here: see `core.trials`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from swarmpy.agent.network.dns import Names
+from swarmpy.agent.network.routes import Routes
+from swarmpy.core.network.connectivity import NAMES, VIRTUAL, End, Traffic, Trial, trials_of
+from swarmpy.core.network.ports import REFUSED
+from swarmpy.errors import NotFound, SwarmPyError, Unavailable
+from swarmpy.interfaces import Asking, Place, Runtime
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeRequest
+from swarmpy.pb.objects_pb2 import Network
+from swarmpy.rpc.address import join_address
+from swarmpy.task_group import TaskGroup
+
+ENGINE_S = 1.0
+"""How long the engine may take to say where a container is."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trials:
+    """Everything is tried at once."""
+
+    asking: Asking
+    runtime: Runtime
+    routes: Routes
+    names: Names | None
+    networks: Mapping[str, Network]
+    host: str
+    """Where published ports answer."""
+
+    async def run(self, request: ProbeRequest, own_id: str) -> NodeProbe:
+        """Return how the node answers its own: a port for each question."""
+        trials, untried = trials_of(self._traffic(request))
+        ends = {trial.end for trial in trials if trial.end is not None}
+        async with TaskGroup() as group:
+            pids = {end: group.create_task(self._pid(end)) for end in sorted(ends)}
+        async with TaskGroup() as group:
+            tried = [
+                group.create_task(self._try(one, pids[one.end].result() if one.end else 0))
+                for one in trials
+            ]
+        found = [each.result() for each in tried]
+        whys = [one for one in found if isinstance(one, str)]
+        ports = [one for one in found if isinstance(one, PortProbe)]
+        untried += dict.fromkeys(whys)
+        return NodeProbe(from_id=own_id, to_id=own_id, ports=ports, untried=untried)
+
+    def _traffic(self, request: ProbeRequest) -> Traffic:
+        published, guards = self.routes.open_ports, list(self.routes.guards.values())
+        if self.names is None or self.names.book is None:
+            return Traffic(published=published, host=self.host)
+        return Traffic(
+            self.names.book,
+            self.names.tasks,
+            self.networks,
+            unnamed=self.names.faults,
+            published=published,
+            host=self.host,
+            guards=guards,
+            limited_ids=request.limited_ids,
+        )
+
+    async def _pid(self, end: End) -> int:
+        """Return a process that is where a task is; 0 when the engine tells of none."""
+        try:
+            async with asyncio.timeout(ENGINE_S):
+                pod = await self.runtime.inspect_pod(end.task_id)
+                alone = None if pod else await self.runtime.inspect(end.task_id)
+        except (SwarmPyError, TimeoutError):
+            return 0
+        return max((one.pid for one in (*pod.values(), alone) if one is not None), default=0)
+
+    async def _try(self, trial: Trial, pid: int) -> PortProbe | str:
+        """Return what came of it, or why it could not be tried."""
+        if trial.end is not None and not pid:
+            return f"the engine tells of no container that runs at {trial.end.address}"
+        place = Place(trial.end.address if trial.end else trial.host, pid)
+        address = join_address(trial.host, trial.port)
+        tried = PortProbe(address=address, purpose=trial.purpose, about=trial.about)
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        try:
+            if trial.purpose == NAMES:
+                tried.error = await self._look_up(trial, place)
+            else:
+                tried.error = await self.asking.call(place, trial.host, trial.port)
+        except Unavailable as error:
+            return error.message
+        if trial.purpose == VIRTUAL and tried.error == REFUSED:
+            tried.error = ""  # by a task, so the way to it is open
+        if not tried.error:
+            tried.stream_s = loop.time() - began
+        return tried
+
+    async def _look_up(self, trial: Trial, place: Place) -> str:
+        """Return "" when a name server knows what the node does, else what it says instead."""
+        try:
+            said = await self.asking.look_up(place, trial.host, trial.port, trial.name)
+        except NotFound as error:
+            return error.message
+        if trial.means and said.isdisjoint(trial.means):
+            return f"{trial.name} is {_listed(said)} there, and not {_listed(trial.means)}"
+        return ""
+
+
+def _listed(addresses: frozenset[str]) -> str:
+    return ", ".join(sorted(addresses)) or "nothing"

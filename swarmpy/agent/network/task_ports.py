@@ -1,0 +1,227 @@
+"""Keeps this node's task ports closed, and sends traffic for other nodes' through the tunnels."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+import structlog
+
+from swarmpy.core.model.diff import Derived
+from swarmpy.core.network.task_ports import (
+    UNREADY_PORTS,
+    LocalPort,
+    NodePort,
+    Peer,
+    TaskPorts,
+    announcement,
+    backend_ports,
+    local_ports,
+    merged,
+    next_peers,
+    unready_endpoints,
+    unready_ports,
+)
+from swarmpy.interfaces import Clock, GossipPicture, Overlay
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipEndpoint
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.rpc.address import split_address
+
+log = structlog.get_logger()
+
+SYNC_S: Final = 1.5
+"""Time for gossip to deliver the peers' announcements, and ours to them, after it has started."""
+MEMBERS_S: Final = 5.0
+"""How long a starting node waits for gossip to find other nodes; there may be none."""
+ANNOUNCEMENTS_S: Final = 3.0
+"""Further time for the announcements of the backends' nodes; a node without tunnels sends none."""
+START_S: Final = 10.0
+"""How long routes wait for the tunnels when the daemon starts."""
+CHECK_S: Final = 5.0
+"""Interval for repairing the kernel's state. A backend that is gone also stays routed for one to
+two intervals, because the data plane and the ingress stop using it a little later."""
+GRACE_S: Final = 10.0
+"""How long all members may still connect directly after this node has become ready."""
+
+
+class TaskPortRoutes:
+    """Changes nothing until managers and gossip have been heard: the previous state still works."""
+
+    def __init__(
+        self,
+        overlay: Overlay,
+        networks: Mapping[str, Network],
+        node_id: str,
+        address: str,
+        data_address: str,
+        clock: Clock,
+    ) -> None:
+        """`networks` are those of the node's tasks, by id, kept up to date by the worker."""
+        self._overlay = overlay
+        self._networks = networks
+        self._node_id = node_id
+        self._address = address
+        self._data_address = data_address
+        self._clock = clock
+        self.on_ready: Callable[[], None] = lambda: None
+        """Called when `endpoints` changes although no task has."""
+        self._is_enabled = False
+        self._local: frozenset[LocalPort] = frozenset()
+        self._backends_of = Derived[str, ServiceEndpoints, Mapping[NodePort, bool]](backend_ports)
+        self._backends: Mapping[NodePort, bool] = {}
+        self._has_frontends = False
+        self._unready: Mapping[NodePort, bool] = {}
+        self._recent: dict[NodePort, bool] = {}
+        """Remote ports that were in use since the last check."""
+        self._older: dict[NodePort, bool] = {}
+        """Likewise, in the interval before."""
+        self._hosts: Mapping[str, str] = {}
+        self._peers: Mapping[str, Peer] = {}
+        self._preshared: Mapping[str, bytes] = {}
+        self._has_services, self._has_members = asyncio.Event(), asyncio.Event()
+        self._started, self._changed = asyncio.Event(), asyncio.Event()
+        self._start_by_s: float | None = None
+        self._ready_at_s: float | None = None
+        self._lock = asyncio.Lock()
+        self._installed: TaskPorts | None = None
+        self._fault = ""
+
+    async def start(self) -> None:
+        """Find out whether this node can tunnel. Call it before overlays are installed."""
+        self._is_enabled = await self._overlay.claim_task_ports(self._address)
+
+    def take(self, tasks: Iterable[Task]) -> None:
+        """Take in all tasks of this node."""
+        if self._is_enabled:
+            self._local = frozenset(local_ports(tasks, self._networks))
+            self._changed.set()
+
+    def endpoints(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
+        """Return what this node has to announce by gossip."""
+        if not self._is_enabled:
+            return []
+        key, is_ready = self._overlay.public_key, self._ready_at_s is not None
+        own = announcement(self._node_id, self._data_address, key, is_ready=is_ready)
+        return [own, *unready_endpoints(tasks)]
+
+    def hear(self, picture: GossipPicture, preshared: Mapping[str, bytes]) -> None:
+        """Take in what gossip knows, and the preshared keys by node id."""
+        if not self._is_enabled or not picture.members:
+            return
+        self._hosts = {
+            node_id: split_address(one.member.address)[0]
+            for node_id, one in picture.members.items()
+            if node_id != self._node_id and one.member.address and one.state != GOSSIP_STATE_LEFT
+        }
+        dead = {key for key, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
+        self._peers = next_peers(self._peers, self._hosts, picture.endpoints, dead)
+        self._preshared = preshared
+        unready = (one for key, one in picture.endpoints.items() if key[0] == UNREADY_PORTS)
+        self._unready = unready_ports(unready, self._hosts)
+        self._has_members.set()
+        self._changed.set()
+
+    async def follow(self, services: Mapping[str, ServiceEndpoints]) -> None:
+        """Return once connections to the backends of these services go through the tunnels."""
+        if not self._is_enabled:
+            return
+        self._backends = merged(self._backends_of.of(services, self._node_id).values())
+        self._has_frontends = any(service.frontends for service in services.values())
+        self._has_services.set()
+        if self._start_by_s is None:
+            self._start_by_s = self._clock.monotonic() + START_S
+        if self._backends and not self._started.is_set():
+            await self._wait(self._started, self._start_by_s)
+        if self._started.is_set():
+            await self._install()
+
+    async def run(self) -> None:
+        """Install every change until cancelled."""
+        if not self._is_enabled:
+            return
+        try:
+            await self._keep()
+        finally:
+            self._overlay.release_task_ports()
+
+    async def _keep(self) -> None:
+        await self._has_services.wait()
+        await self._has_members.wait()
+        await self._wait_for_gossip()
+        self._started.set()
+        while True:
+            self._older, self._recent = self._recent, {}
+            await self._install(repair=True)
+            check_at_s = self._clock.monotonic() + CHECK_S
+            while self._clock.monotonic() < check_at_s:
+                await self._wait(self._changed, check_at_s)
+                self._changed.clear()
+                await self._install()
+
+    async def _wait_for_gossip(self) -> None:
+        """Wait for the other nodes: installing without them would remove tunnels that are in use.
+
+        A gossip process that has just started knows only its own node.
+        """
+
+        def backend_hosts() -> set[str]:
+            return {port.host for port in self._backends}
+
+        def knows_members() -> bool:
+            may_be_alone = not self._local
+            return bool(self._hosts or may_be_alone) and backend_hosts() <= {*self._hosts.values()}
+
+        def knows_tunnels() -> bool:
+            return backend_hosts() <= {peer.host for peer in self._peers.values()}
+
+        await self._wait_until(knows_members, MEMBERS_S)
+        if self._hosts:
+            await self._clock.sleep(SYNC_S)
+            await self._wait_until(knows_tunnels, ANNOUNCEMENTS_S)
+
+    async def _wait_until(self, condition: Callable[[], bool], limit_s: float) -> None:
+        until_s = self._clock.monotonic() + limit_s
+        while not condition() and self._clock.monotonic() < until_s:
+            self._changed.clear()
+            await self._wait(self._changed, until_s)
+
+    async def _wait(self, event: asyncio.Event, until_s: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(until_s - self._clock.monotonic()):
+                await event.wait()
+
+    async def _install(self, *, repair: bool = False) -> None:
+        async with self._lock:
+            self._recent |= {**self._unready, **self._backends}
+            wanted = self._wanted()
+            if wanted == self._installed and not repair:
+                return
+            fault = await self._overlay.install_task_ports(wanted, repair=repair)
+            self._installed = wanted
+            if fault and fault != self._fault:
+                log.error("task_ports_not_installed", error=fault, retry_s=CHECK_S)
+            self._fault = fault
+            if not fault and self._ready_at_s is None:
+                self._ready_at_s = self._clock.monotonic()
+                self.on_ready()
+
+    def _wanted(self) -> TaskPorts:
+        remote = self._older | self._recent
+        direct = set(self._hosts.values())
+        if self._ready_at_s is not None and self._clock.monotonic() >= self._ready_at_s + GRACE_S:
+            direct -= {peer.host for peer in self._peers.values() if peer.is_ready}
+        return TaskPorts(
+            local=self._local,
+            remote=remote,
+            peers=frozenset(self._peers.values()),
+            preshared={
+                peer.key: self._preshared[node_id]
+                for node_id, peer in self._peers.items()
+                if node_id in self._preshared
+            },
+            direct=frozenset(direct),
+            has_tunnels=bool(self._hosts and (self._has_frontends or self._local or remote)),
+        )

@@ -1,0 +1,117 @@
+"""Makes one attempt of a probe or a hook: runs a program, or asks a port of a container.
+
+What attempts amount to is counted in `core.probe`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from dataclasses import dataclass
+
+import grpc
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+from swarmpy.core.container.state import Container
+from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Runtime
+from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, PortBinding, Probe
+from swarmpy.rpc.address import join_address
+from swarmpy.rpc.http_get import http_get
+
+OUTPUT_MAX_BYTES = 8192
+WORDS_MAX = 200
+"""Characters of a program's output that are told."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """Whom to ask."""
+
+    task_id: str
+    container: Container
+    ports: tuple[PortBinding, ...]
+    """Where the task's ports are bound on `host`."""
+    host: str
+    """The node's own address."""
+
+    def at(self, port: int) -> tuple[str, int]:
+        """Return the host and port where a container's port answers."""
+        if self.container.address:
+            return self.container.address, port
+        bound = next((one.host_port for one in self.ports if one.target == port), port)
+        return self.host, bound
+
+
+async def attempt(runtime: Runtime, target: Target, action: Probe | Hook, timeout_s: float) -> str:
+    """Return "" when it went well, else why not."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await _attempt(runtime, target, action)
+    except TimeoutError:
+        return f"no answer within {timeout_s:g} s"
+    except (SwarmPyError, OSError, ValueError, asyncio.IncompleteReadError) as error:
+        return _words(error)
+
+
+async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> str:
+    match action.WhichOneof("action"):
+        case "exec":
+            return await _exec(runtime, target, action.exec)
+        case "http_get":
+            asked = action.http_get
+            host, port = (asked.host, asked.port) if asked.host else target.at(asked.port)
+            return await http_get(host, port, asked)
+        case "tcp_socket":
+            assert isinstance(action, Probe), "hooks have no such action"
+            return await _tcp(target, action.tcp_socket.port)
+        case "grpc":
+            assert isinstance(action, Probe), "hooks have no such action"
+            return await _grpc(target, action.grpc)
+        case None:
+            return "this version of swarmpy does not know its action"
+
+
+async def _exec(runtime: Runtime, target: Target, action: ExecAction) -> str:
+    said = b""
+    running = runtime.exec(
+        target.task_id, list(action.command), None, tty=False, container=target.container.name
+    )
+    async with aclosing(running) as outputs:
+        async for output in outputs:
+            said = (said + output.stdout + output.stderr)[:OUTPUT_MAX_BYTES]
+            if output.exited:
+                words = " ".join(said.decode(errors="replace").split())[:WORDS_MAX]
+                code = output.exit_code
+                return "" if code == 0 else f"exit code {code}" + (f": {words}" if words else "")
+    return "the command did not say how it ended"
+
+
+async def _tcp(target: Target, port: int) -> str:
+    _, writer = await asyncio.open_connection(*target.at(port))
+    writer.close()
+    return ""
+
+
+async def _grpc(target: Target, action: GrpcAction) -> str:
+    channel = grpc.aio.insecure_channel(join_address(*target.at(action.port)))
+    try:
+        answer = await health_pb2_grpc.HealthStub(channel).Check(
+            health_pb2.HealthCheckRequest(service=action.service)
+        )
+    except grpc.aio.AioRpcError as error:
+        return f"gRPC {error.code().name}: {error.details()}"[:WORDS_MAX]
+    finally:
+        await channel.close(None)
+    status: int = answer.status
+    if status == health_pb2.HealthCheckResponse.SERVING:
+        return ""
+    return f"it says {health_pb2.HealthCheckResponse.ServingStatus.Name(status)}"
+
+
+def _words(error: BaseException) -> str:
+    if isinstance(error, SwarmPyError):
+        return error.message
+    if isinstance(error, asyncio.IncompleteReadError):
+        return "the connection broke off"
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -1,0 +1,217 @@
+"""Keeps one runner per task that this node was given, and nothing of any other task.
+
+full set   forget what is not in it, and remove containers that belong to none of it
+diff       only if it follows what was heard last; else the session begins anew
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable
+from typing import Any
+
+import structlog
+
+from swarmpy.agent.network.routes import Routes
+from swarmpy.agent.tasks.stopping import by_task, stop_task
+from swarmpy.agent.tasks.task_runner import Bench, TaskRunner
+from swarmpy.agent.volumes import Volumes
+from swarmpy.core.container.state import Container
+from swarmpy.errors import SwarmPyError, Unavailable
+from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+SWEEP_RETRY_S = 5.0
+
+
+class Worker:
+    """What managers assigned to this node, and who makes it real."""
+
+    def __init__(self, bench: Bench, routes: Routes, volumes: Volumes) -> None:
+        self._bench = bench
+        self._routes = routes
+        self._volumes = volumes
+        self._runners: dict[str, TaskRunner] = {}
+        self._held: dict[str, dict[str, Any]] = {
+            **bench.needs.tables(),
+            "service_endpoints": routes.balancers,
+            "guards": routes.guards,
+            "routes": routes.http.routes,
+            "server_certificates": routes.http.certificates,
+        }
+        """What managers tell besides tasks, by table."""
+        self._orphans: set[str] = set()
+        """Ids of the unassigned tasks whose containers are being removed."""
+        self._version = 0
+        self._group: TaskGroup | None = None
+        self._sweep_due = asyncio.Event()
+        self.files_due = asyncio.Event()
+        """Set when files that change in place may have."""
+
+    async def run(self) -> None:
+        """Go on with the tasks that were written down, and run what comes, until cancelled."""
+        async with TaskGroup() as group:
+            self._group = group
+            for task in self._bench.local.load():
+                self._take_on(task)
+                if task.status.state >= TASK_STATE_ACCEPTED:
+                    self._bench.reporter.report(task.id, task.status)
+            self._bench.changed.set()
+            await self._sweep()
+
+    async def tasks_changed(self) -> list[Task]:
+        """Return every task here with its status, once any is not as it was returned last."""
+        await self._bench.changed.wait()
+        self._bench.changed.clear()
+        return self.tasks()
+
+    def tasks(self) -> list[Task]:
+        """Return every task here with its status, as it was reported last."""
+        return [runner.task for runner in self._runners.values()]
+
+    def statuses(self) -> list[tuple[str, TaskStatus]]:
+        """Return the id of every task here, with its status as it was reported last."""
+        return [(task_id, runner.status) for task_id, runner in self._runners.items()]
+
+    def status(self, task_id: str) -> TaskStatus | None:
+        """Return a task's last reported status; None if the task is not on this node."""
+        runner = self._runners.get(task_id)
+        return None if runner is None else runner.status
+
+    # --- what managers say
+
+    def take_set(self, assigned: AssignmentSet) -> None:
+        """Hold exactly this."""
+        self._version = assigned.version
+        for held in self._held.values():
+            held.clear()
+        self._routes.told = True
+        self._bench.gate.is_synced = True
+        self._routes.told_index = max(self._routes.told_index, assigned.routes_index)
+        tasks = self._take_items(assigned.items)
+        for task in tasks:
+            status = self._runners[task.id].status
+            if status.state > task.status.state:
+                self._bench.reporter.report(task.id, status)
+        assigned_ids = {task.id for task in tasks}
+        for task_id, runner in self._runners.items():
+            if task_id not in assigned_ids:
+                runner.forget()
+        self._bench.overlays.managers_told()
+        self._sweep_due.set()
+
+    def take_diff(self, diff: AssignmentDiff) -> None:
+        """Hold this in addition, or no longer.
+
+        Raises:
+            Unavailable: something between it and what was heard last is missing.
+        """
+        if diff.applies_to != self._version:
+            raise Unavailable(
+                f"assignments {diff.applies_to} were lost: this node holds {self._version}"
+            )
+        self._version = diff.results_in
+        self._routes.told_index = max(self._routes.told_index, diff.routes_index)
+        networks = dict(self._held["networks"])
+        self._take_items(diff.changed)
+        for removal in diff.removed:
+            self._take_away(removal)
+        if networks != self._held["networks"]:
+            self._bench.overlays.refresh()
+
+    def take_left(self, task_ids: Iterable[str]) -> None:
+        """No node sends these tasks anything new any more."""
+        for task_id in task_ids:
+            if task_id in self._runners:
+                self._runners[task_id].leave()
+
+    def take_live_nodes(self, node_ids: Collection[str]) -> None:
+        """Record which nodes gossip considers alive."""
+        self._bench.gate.live_nodes = node_ids
+
+    def _take_items(self, items: Iterable[Assignment]) -> list[Task]:
+        """Take everything in, the tasks last: they need the rest."""
+        tasks = []
+        for item in items:
+            kind = item.WhichOneof("item")
+            if kind == "task":
+                tasks.append(item.task)
+            elif kind is not None:
+                row = getattr(item, kind)
+                table = kind if kind in self._held else f"{kind}s"
+                self._held[table][row.id] = row
+        self._routes.refresh()
+        self._volumes.refresh()
+        self.files_due.set()
+        for task in tasks:
+            if task.id in self._runners:
+                self._runners[task.id].assign(task)
+            else:
+                self._take_on(task)
+        for runner in self._runners.values():
+            if runner.status.state < TASK_STATE_READY:
+                runner.look_again()
+        return tasks
+
+    def _take_away(self, removal: AssignmentRemoval) -> None:
+        if removal.table == "tasks":
+            if removal.id in self._runners:
+                self._runners[removal.id].forget()
+        elif removal.table in self._held:
+            self._held[removal.table].pop(removal.id, None)
+            self._routes.refresh()
+        else:
+            log.warning("removal_not_understood", table=removal.table)
+
+    # --- doing
+
+    def _take_on(self, task: Task) -> None:
+        assert self._group is not None, "assignments come while the worker runs"
+        self._bench.overlays.join(task)
+        runner = TaskRunner(task, self._bench)
+        self._runners[task.id] = self._bench.gate.tasks[task.id] = runner
+        self._group.create_task(self._run(task.id, runner), name=f"task {task.id}")
+
+    async def _run(self, task_id: str, runner: TaskRunner) -> None:
+        await runner.run()
+        del self._runners[task_id], self._bench.gate.tasks[task_id]
+        self._bench.overlays.leave(task_id)
+        self._bench.changed.set()
+
+    async def _sweep(self) -> None:
+        """After each full set remove the containers of this node that belong to no task."""
+        while True:
+            await self._sweep_due.wait()
+            self._sweep_due.clear()
+            try:
+                await self._remove_orphans()
+            except (SwarmPyError, OSError) as error:
+                await self._sweep_later(error)
+
+    async def _remove_orphans(self) -> None:
+        """Begin to remove each one separately, so that a long grace period delays no other."""
+        assert self._group is not None, "the sweep runs while the worker does"
+        for task_id, containers in by_task(await self._bench.runtime.containers()).items():
+            if task_id not in self._runners and task_id not in self._orphans:
+                self._orphans.add(task_id)
+                self._group.create_task(self._remove_orphan(task_id, containers))
+
+    async def _remove_orphan(self, task_id: str, containers: list[Container]) -> None:
+        bench = self._bench
+        log.warning("orphan_removed", task=task_id, running=any(one.running for one in containers))
+        try:
+            await stop_task(bench.runtime, bench.clock, bench.host, containers)
+            await bench.runtime.remove(task_id)
+        except (SwarmPyError, OSError) as error:
+            await self._sweep_later(error)
+        finally:
+            self._orphans.discard(task_id)
+
+    async def _sweep_later(self, error: Exception) -> None:
+        log.warning("sweep_postponed", error=str(error))
+        await self._bench.clock.sleep(SWEEP_RETRY_S)
+        self._sweep_due.set()

@@ -1,0 +1,84 @@
+"""`swarmpy audit`: searches the audit logs of all managers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import Format, FormatOption
+from swarmpy.cli.flags.choices import one_of
+from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.noun import verb
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.table import Columns
+from swarmpy.core.auth.audit import LIMIT_DEFAULT, LIMIT_MAX
+from swarmpy.pb.audit_pb2 import AuditEntry, AuditOutcome, AuditQuery
+
+app = verb()
+
+OUTCOMES = {word(AuditOutcome.DESCRIPTOR, value): value for value in AuditOutcome.values()}
+OBJECTS_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class AuditFlags:
+    since: Annotated[
+        str, typer.Option(metavar="TIME", help="An ISO 8601 time, or a duration such as 2h.")
+    ] = ""
+    until: Annotated[str, typer.Option(metavar="TIME", help="As --since.")] = ""
+    user: Annotated[str, typer.Option(help="Part of the user or impersonated user.")] = ""
+    source: Annotated[str, typer.Option(help="The client's IP address, or 'local'.")] = ""
+    verb: Annotated[str, typer.Option(help="For example apply, remove or exec.")] = ""
+    object: Annotated[str, typer.Option(help="Part of KIND/NAME, such as secret/shop_.")] = ""
+    outcome: Annotated[str, typer.Option(metavar="|".join(OUTCOMES))] = ""
+    limit: Annotated[
+        int, typer.Option(min=1, max=LIMIT_MAX, help="How many of the newest entries to show.")
+    ] = LIMIT_DEFAULT
+    output: FormatOption = Format.TABLE
+
+
+def _user(entry: AuditEntry) -> str:
+    return f"{entry.user} as {entry.impersonated_user}" if entry.impersonated_user else entry.user
+
+
+def _objects(entry: AuditEntry) -> str:
+    more = ", ..." if len(entry.objects) > OBJECTS_SHOWN else ""
+    return ", ".join(entry.objects[:OBJECTS_SHOWN]) + more
+
+
+_COLUMNS: Columns[AuditEntry] = {
+    "TIME": lambda entry: time.moment(entry.at_ms),
+    "USER": _user,
+    "SOURCE": lambda entry: entry.source,
+    "VERB": lambda entry: entry.verb + (" (dry run)" if entry.dry_run else ""),
+    "OBJECT": _objects,
+    "OUTCOME": lambda entry: word(AuditOutcome.DESCRIPTOR, entry.outcome),
+    "MESSAGE": lambda entry: entry.error,
+}
+
+
+@app.command()
+@with_flags
+def audit(flags: AuditFlags) -> None:
+    """Search the audit logs of all managers. The newest entry is printed last."""
+    query = AuditQuery(
+        since_ms=time.past_ms(flags.since) if flags.since else 0,
+        until_ms=time.past_ms(flags.until) if flags.until else 0,
+        user=flags.user,
+        source=flags.source,
+        verb=flags.verb,
+        object=flags.object,
+        outcome=one_of(OUTCOMES, flags.outcome, "--outcome") if flags.outcome else None,
+        limit=flags.limit,
+    )
+    with SyncClient.connect() as client:
+        found = client.audit_entries(query)
+    render.show(found.entries, _COLUMNS, flags.output, plain)
+    for warning in found.warnings:
+        render.warn(warning)
+    if found.truncated:
+        render.warn("older entries match too: raise --limit, or use --until")

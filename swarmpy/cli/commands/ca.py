@@ -1,0 +1,118 @@
+"""`swarmpy swarm ca`: prints the CA certificate, and rotates the CA."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.noun import verb
+from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.errors import TimedOut, Unavailable
+from swarmpy.pb.objects_pb2 import (
+    CA_ROTATION_PHASE_ISSUE,
+    CA_ROTATION_PHASE_RETIRE,
+    CA_ROTATION_PHASE_TRUST,
+    CaRotation,
+    Cluster,
+    Node,
+)
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
+
+app = verb()
+
+POLL_S = 0.5
+NAMES_MAX = 10
+_PHASES = {
+    CA_ROTATION_PHASE_TRUST: "phase 1 of 3, adding the new root",
+    CA_ROTATION_PHASE_ISSUE: "phase 2 of 3, issuing node certificates",
+    CA_ROTATION_PHASE_RETIRE: "phase 3 of 3, removing the old root",
+}
+
+
+@app.command()
+def ca(
+    rotate: Annotated[
+        bool,
+        typer.Option(
+            "--rotate",
+            help="Replace the CA, or resume a rotation. Invalidates all earlier join tokens and "
+            "account credentials.",
+        ),
+    ] = False,
+    pause: Annotated[
+        bool,
+        typer.Option("--pause", help="Stop once both roots are trusted, to replace credentials."),
+    ] = False,
+    detach: Annotated[
+        bool, typer.Option("--detach", "-d", help="Do not wait for the rotation.")
+    ] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print no progress.")] = False,
+    timeout: Annotated[
+        float | None,
+        typer.Option(parser=duration_s, metavar="DURATION", help="Stop waiting after this long."),
+    ] = None,
+) -> None:
+    """Print the CA certificate; during a rotation, both trusted ones. Progress goes to stderr."""
+    if not rotate and (pause or detach or timeout is not None):
+        raise typer.BadParameter("--pause, --detach and --timeout need --rotate")
+    with SyncClient.connect() as client:
+        cluster = client.rotate_ca(pause=pause) if rotate else client.cluster()
+        if rotate and not detach:
+            cluster = _wait(client, timeout, quiet=quiet)
+        elif cluster.HasField("ca_rotation") and not quiet:
+            pending = pending_nodes(cluster.ca_rotation, client.nodes().nodes)
+            typer.echo(_progress(cluster.ca_rotation, pending), err=True)
+    typer.echo(trusted_roots(cluster).decode(), nl=False)
+
+
+def _wait(client: SyncClient, timeout_s: float | None, *, quiet: bool) -> Cluster:
+    """Return the cluster once the rotation has finished or paused. Raises TimedOut."""
+    clock, printed = SystemClock(), ""
+    started_s = clock.monotonic()
+    while True:
+        try:
+            cluster, nodes = client.cluster(), client.nodes().nodes
+        except Unavailable as error:  # an election, for example
+            line, result = f"CA rotation: {error.message}", None
+        else:
+            rotation = cluster.ca_rotation
+            pending = pending_nodes(rotation, nodes)
+            line = _progress(rotation, pending)
+            is_over = not rotation.phase or (rotation.paused and not pending)
+            result = cluster if is_over else None
+        if line != printed and not quiet:
+            typer.echo(line, err=True)
+        printed = line
+        if result is not None:
+            return result
+        if timeout_s is not None and clock.monotonic() - started_s >= timeout_s:
+            raise TimedOut(
+                f"not finished after {timeout_s:g} s; it continues in the background. {line}",
+                remedy="start the nodes that are down, or remove them: swarmpy node rm --force",
+            )
+        client.run(clock.sleep(POLL_S))
+
+
+def _progress(rotation: CaRotation, pending: list[Node]) -> str:
+    if not rotation.phase:
+        return "CA rotation finished: earlier join tokens and account credentials are invalid"
+    if rotation.paused and not pending:
+        return (
+            "CA rotation paused: all nodes trust both roots; replace account credentials, then "
+            "run swarmpy swarm ca --rotate"
+        )
+    names = [
+        (node.description.hostname or node.id) + ("" if _is_up(node) else " (down)")
+        for node in sorted(pending, key=lambda node: (_is_up(node), node.description.hostname))
+    ]
+    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    waiting = f": waiting for {', '.join(names[:NAMES_MAX])}{more}" if names else ""
+    return f"CA rotation {_PHASES[rotation.phase]}{waiting}"
+
+
+def _is_up(node: Node) -> bool:
+    return node.status.state == NODE_STATE_READY

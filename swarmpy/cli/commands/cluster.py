@@ -1,0 +1,133 @@
+"""`swarmpy cluster`: the swarm itself."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import InspectFlags
+from swarmpy.cli.flags.cluster import ClusterFlags
+from swarmpy.cli.flags.flags import Texts, many, none, with_flags
+from swarmpy.cli.local import unlock_key
+from swarmpy.cli.noun import noun
+from swarmpy.cli.output import render
+from swarmpy.cli.output.serialize import plain
+from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security
+from swarmpy.errors import InvalidInput
+
+app = noun("The swarm itself: its id and its settings.")
+
+
+@app.command("inspect")
+@with_flags
+def inspect(flags: InspectFlags) -> None:
+    """Print the swarm, whole; its keys never come out."""
+    with SyncClient.connect() as client:
+        render.inspect(client.cluster(), flags.output)
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateFlags(ClusterFlags):
+    """What can be changed while the swarm runs."""
+
+    autolock: Annotated[
+        bool | None,
+        typer.Option(
+            "--autolock/--no-autolock",
+            help="Whether managers that start again wait for swarmpy unlock.",
+            show_default=False,
+        ),
+    ] = None
+    rebalance: Annotated[
+        bool | None,
+        typer.Option(
+            "--rebalance/--no-rebalance",
+            help="Whether tasks move by themselves to be spread better.",
+            show_default=False,
+        ),
+    ] = None
+    rebalance_moves: Annotated[
+        int, typer.Option(min=1, help="So many of them at once, in the whole swarm.")
+    ] = 1
+    share_host: Annotated[
+        Texts, many("HOST", "Let every namespace route this host; '*' is routes without a host.")
+    ] = none()
+    unshare_host: Annotated[Texts, many("HOST", "Stop sharing this host.")] = none()
+    default_pod_security: Annotated[
+        str,
+        typer.Option(
+            metavar="|".join(LEVELS),
+            help="Pod Security Standard for accounts, in namespaces without an enforce label.",
+        ),
+    ] = ""
+
+
+@app.command("update")
+@with_flags
+def update(flags: UpdateFlags) -> None:
+    """Change settings of the swarm."""
+    settings = flags.cluster_settings()
+    if flags.rebalance is not None:
+        settings.rebalance.automatic = flags.rebalance
+        settings.rebalance.moves_at_once = flags.rebalance_moves
+    settings.default_pod_security = flags.default_pod_security
+    changes = [field.name for field, _ in settings.ListFields()]
+    if flags.share_host or flags.unshare_host:
+        changes.append("shared_hosts")
+    if flags.autolock is None and not changes:
+        raise InvalidInput("nothing to change", remedy="swarmpy cluster update --help")
+    with SyncClient.connect() as client:
+        if changes:
+            shown = plain(settings)
+            if "shared_hosts" in changes:
+                shown["shared_hosts"] = _shared_hosts(client, flags)
+                settings.shared_hosts.extend(shown["shared_hosts"] or [""])
+            client.update_cluster(settings)
+            for name in changes:
+                render.say(f"✔ {name}: {json.dumps(shown[name])}")
+        if flags.default_pod_security:
+            _warn_of_old_managers(client)
+        if flags.autolock is not None:
+            _set_autolock(client, autolock=flags.autolock)
+
+
+def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
+    """Return the hosts that are shared after the update. Raises InvalidInput."""
+    hosts = {*client.cluster().spec.shared_hosts, *map(str.lower, flags.share_host)}
+    if "" in hosts:
+        raise InvalidInput("--share-host: the host is empty", remedy="give a host, or '*'")
+    for host in map(str.lower, flags.unshare_host):
+        if host not in hosts:
+            shared = ", ".join(sorted(hosts)) or "none"
+            raise InvalidInput(
+                f"--unshare-host: {host!r} is not shared", remedy=f"shared hosts: {shared}"
+            )
+    return sorted(hosts.difference(map(str.lower, flags.unshare_host)))
+
+
+def _warn_of_old_managers(client: SyncClient) -> None:
+    for node in client.nodes().nodes:
+        if node.HasField("manager") and not enforces_pod_security(node):
+            render.warn(
+                f"manager {node.description.hostname} runs an older version and enforces no "
+                "Pod Security Standard while it leads; upgrade it"
+            )
+
+
+def _set_autolock(client: SyncClient, *, autolock: bool) -> None:
+    key = client.unlock_key()
+    if not autolock:
+        client.update_cluster(autolock=False)
+        render.say("✔ autolock is off: managers start again by themselves")
+        return
+    if key:
+        render.say("autolock was on already")
+    else:
+        with unlock_key.new_key() as key:
+            client.update_cluster(autolock=True, unlock_key=key)
+        render.say("✔ autolock is on")
+    unlock_key.show(key)

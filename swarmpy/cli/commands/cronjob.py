@@ -1,0 +1,181 @@
+"""`swarmpy cronjob`: jobs that run whenever a schedule says so."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.commands.service import name_of
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, WaitFlags
+from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
+from swarmpy.cli.flags.flags import ADDS, with_flags
+from swarmpy.cli.flags.service_change import apply_change
+from swarmpy.cli.flags.service_spec import apply_flags
+from swarmpy.cli.noun import noun
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.table import Columns
+from swarmpy.pb.control_pb2 import CronJobSummary
+from swarmpy.pb.objects_pb2 import JobState, Service
+from swarmpy.pb.specs_pb2 import (
+    ContainerSpec,
+    CronJobSpec,
+    ReplicatedJobMode,
+    ServiceSpec,
+    TaskSpec,
+)
+
+app = noun("Cron jobs. CRONJOB is an id, a unique prefix of one, or a name.")
+
+CronJobArgument = Annotated[str, typer.Argument(metavar="CRONJOB")]
+
+
+@app.command("create")
+@with_flags
+def create(
+    schedule: Annotated[
+        str, typer.Argument(metavar="SCHEDULE", help="'*/5 * * * *', @hourly or alike.")
+    ],
+    image: Annotated[str, typer.Argument(metavar="IMAGE")],
+    argv: Annotated[
+        list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
+    ] = None,
+    name: Annotated[str, typer.Option(help="Default: the image's.", show_default=False)] = "",
+    *,
+    flags: CreateFlags,
+) -> None:
+    """Run a job whenever a schedule says so."""
+    container = ContainerSpec(name="main", image=image, args=argv or [])
+    job = ServiceSpec(
+        replicated_job=ReplicatedJobMode(completions=1), task=TaskSpec(containers=[container])
+    )
+    apply_flags(job, flags)
+    spec = CronJobSpec(name=name or name_of(image), schedule=schedule, job=job)
+    apply_cron_flags(spec, flags)
+    with SyncClient.connect() as client:
+        cron_job = client.create_cron_job(spec)
+        render.say(f"{cron_job.id} {cron_job.spec.name}")
+
+
+@app.command("update", context_settings=ADDS)
+@with_flags
+def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
+    """Change a cron job as given; runs that were started go on as they are."""
+
+    def change(spec: CronJobSpec) -> None:
+        spec.schedule = flags.schedule or spec.schedule
+        apply_cron_flags(spec, flags)
+        apply_change(spec.job, flags)
+
+    _change(cron_job, change)
+
+
+def _next(row: CronJobSummary) -> str:
+    if row.cron_job.removing:
+        return "removing"
+    return f"in {time.remaining(row.next_ms)}" if row.next_ms else "suspended"
+
+
+_COLUMNS: Columns[CronJobSummary] = {
+    "ID": lambda row: row.cron_job.id,
+    "NAME": lambda row: row.cron_job.spec.name,
+    "SCHEDULE": lambda row: row.cron_job.spec.schedule,
+    "ZONE": lambda row: row.cron_job.spec.time_zone or "UTC",
+    "LAST": lambda row: time.age(row.cron_job.last_scheduled_at_ms),
+    "NEXT": _next,
+    "ACTIVE": lambda row: str(row.active),
+    "IMAGE": lambda row: ", ".join(one.image for one in row.cron_job.spec.job.task.containers),
+}
+
+
+@app.command("ls")
+@with_flags
+def ls(flags: ListFlags) -> None:
+    """List the cron jobs."""
+    with SyncClient.connect() as client:
+        cron_jobs = client.cron_jobs()
+    render.listing(cron_jobs, _COLUMNS, lambda one: one.cron_job.id, flags)
+
+
+@app.command("inspect")
+@with_flags
+def inspect(cron_job: CronJobArgument, flags: InspectFlags) -> None:
+    """Print one cron job with its runs, whole."""
+    with SyncClient.connect() as client:
+        render.inspect(client.cron_job(cron_job), flags.output)
+
+
+def _state(run: Service) -> str:
+    if run.removing:
+        return "removing"
+    return word(JobState.DESCRIPTOR, run.job.state) if run.job.state else "waiting"
+
+
+def _took(run: Service) -> str:
+    if not run.job.ended_at_ms:
+        return ""
+    return time.span((run.job.ended_at_ms - run.job.started_at_ms) / 1000)
+
+
+_RUN_COLUMNS: Columns[Service] = {
+    "NAME": lambda row: row.spec.name,
+    "SCHEDULED": lambda row: time.moment(row.scheduled_at_ms) if row.scheduled_at_ms else "by hand",
+    "STATE": _state,
+    "STARTED": lambda row: time.age(row.job.started_at_ms),
+    "TOOK": _took,
+    "MESSAGE": lambda row: row.job.message,
+}
+
+
+@app.command("runs")
+@with_flags
+def runs(cron_job: CronJobArgument, flags: ListFlags) -> None:
+    """List the runs that are kept, oldest first."""
+    with SyncClient.connect() as client:
+        found = list(client.cron_job(cron_job).runs)
+    render.listing(found, _RUN_COLUMNS, lambda run: run.id, flags)
+
+
+@app.command("run")
+@with_flags
+def run(cron_job: CronJobArgument, flags: WaitFlags) -> None:
+    """Start one run now, whatever the schedule says, and wait until it has completed."""
+    with SyncClient.connect() as client:
+        started = client.run_cron_job(cron_job)
+        render.say(f"{started.id} {started.spec.name}")
+        wait(client, started, flags)
+
+
+@app.command("suspend")
+def suspend(cron_job: CronJobArgument) -> None:
+    """Start no more runs; those that run go on."""
+    _change(cron_job, lambda spec: setattr(spec, "suspend", True))
+
+
+@app.command("resume")
+def resume(cron_job: CronJobArgument) -> None:
+    """Start runs again, from the next time of the schedule on."""
+    _change(cron_job, lambda spec: setattr(spec, "suspend", False))
+
+
+@app.command("rm")
+def rm(cron_jobs: Annotated[list[str], typer.Argument(metavar="CRONJOB...")]) -> None:
+    """Stop and forget cron jobs with all their runs."""
+    with SyncClient.connect() as client:
+        for cron_job in cron_jobs:
+            client.remove_cron_job(cron_job)
+            render.say(cron_job)
+
+
+def _change(reference: str, change: Callable[[CronJobSpec], None]) -> None:
+    with SyncClient.connect() as client:
+        found = client.cron_job(reference).summary.cron_job
+        spec = CronJobSpec()
+        spec.CopyFrom(found.spec)
+        change(spec)
+        client.update_cron_job(found.id, spec, version=found.version)
+        render.say(found.spec.name)

@@ -1,0 +1,209 @@
+"""`swarmpy network`: networks that services attach to."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.commands.network_top import top
+from swarmpy.cli.diagnose.network_doctor import doctor
+from swarmpy.cli.flags.base import InspectFlags, ListFlags
+from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.parse import pairs
+from swarmpy.cli.local.here import node_id_here
+from swarmpy.cli.noun import noun
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.serialize import plain
+from swarmpy.cli.output.table import Columns
+from swarmpy.core.network.attachment import attachment, is_the_same
+from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.host_subnets import clashes
+from swarmpy.core.network.overlay import MTU_OPTION, OVERLAY, is_encrypted
+from swarmpy.errors import AlreadyExists, InvalidInput, NotFound
+from swarmpy.pb.objects_pb2 import Network
+from swarmpy.pb.specs_pb2 import NetworkSpec
+
+app = noun("Networks. NETWORK is an id, a unique prefix of one, or a name.")
+
+_COLUMNS: Columns[Network] = {
+    "ID": lambda row: row.id,
+    "NAME": lambda row: row.spec.name,
+    "DRIVER": lambda row: row.spec.driver or OVERLAY,
+    "SUBNET": lambda row: ", ".join(filter(None, (row.subnet, row.ipv6_subnet))),
+    "ENCRYPTED": lambda row: "yes" if is_encrypted(row.spec) else "no",
+    "AGE": lambda row: time.age(row.created_at_ms),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkFlags:
+    """What a network is."""
+
+    driver: Annotated[
+        str,
+        typer.Option(
+            "--driver",
+            "-d",
+            metavar="overlay|bridge|host",
+            help="Default: an overlay on every node that can make one.",
+        ),
+    ] = ""
+    subnet: Annotated[
+        list[str],
+        typer.Option(
+            metavar="CIDR", help="Default: one is chosen. Of IPv4, of IPv6, or one of each."
+        ),
+    ] = field(default_factory=list)
+    ipv6: Annotated[bool, typer.Option("--ipv6", help="IPv6 addresses, too.")] = False
+    internal: Annotated[bool, typer.Option("--internal", help="No way out.")] = False
+    attachable: Annotated[
+        bool, typer.Option("--attachable", help="Also for containers that are no tasks.")
+    ] = False
+    opt: Annotated[
+        list[str],
+        typer.Option(
+            "--opt",
+            "-o",
+            metavar="KEY=VALUE",
+            help="encrypted=false, mtu=1400. May be given often.",
+        ),
+    ] = field(default_factory=list)
+    label: Annotated[list[str], typer.Option("--label", "-l", metavar="KEY=VALUE")] = field(
+        default_factory=list
+    )
+
+
+@app.command("create")
+@with_flags
+def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: NetworkFlags) -> None:
+    """Make a network."""
+    spec = NetworkSpec(
+        name=name,
+        driver=flags.driver,
+        ipv6=flags.ipv6,
+        internal=flags.internal,
+        attachable=flags.attachable,
+        labels=pairs(flags.label),
+    )
+    _read_subnets(flags.subnet, spec)
+    _read_options(flags.opt, spec)
+    with SyncClient.connect() as client:
+        render.say(client.create_network(spec).id)
+
+
+def _read_subnets(subnets: Sequence[str], spec: NetworkSpec) -> None:
+    for subnet in subnets:
+        name = "ipv6_subnet" if ":" in subnet else "subnet"
+        if getattr(spec, name):
+            raise InvalidInput(
+                f"--subnet {subnet}: a network has one IPv4 and one IPv6 subnet",
+                remedy="make a network for each",
+            )
+        setattr(spec, name, subnet)
+
+
+def _read_options(options: Sequence[str], spec: NetworkSpec) -> None:
+    for text in options:
+        key, _, value = text.partition("=")
+        if key in {"mtu", MTU_OPTION} and value.isdigit():
+            spec.mtu_bytes = int(value)
+        elif key == "encrypted" and value in {"", "true", "false"}:
+            spec.encrypted = value != "false"
+        else:
+            raise InvalidInput(
+                f"--opt {text}: expected encrypted=true|false or mtu=BYTES",
+                remedy="correct it, or leave it out",
+            )
+
+
+@app.command("ls")
+@with_flags
+def ls(flags: ListFlags) -> None:
+    """List the networks."""
+    with SyncClient.connect() as client:
+        networks = client.networks()
+    render.listing(networks, _COLUMNS, lambda row: row.id, flags)
+
+
+@app.command("inspect")
+@with_flags
+def inspect(
+    network: Annotated[str, typer.Argument(metavar="NETWORK")], flags: InspectFlags
+) -> None:
+    """Print one network, whole: who is on it, where, and what encrypts it there."""
+    with SyncClient.connect() as client:
+        row = _find(client.networks(), network)
+        tasks = client.tasks()
+        found = client.nodes().nodes
+    nodes = {node.id: node.description for node in found}
+    attached = [
+        {
+            "task": task.id,
+            "service": task.service_name,
+            "address": held.address.partition("/")[0],
+            **_ipv6(row, held.address.partition("/")[0]),
+            "node": nodes[task.node_id].hostname,
+            "encryption": nodes[task.node_id].encryption if is_encrypted(row.spec) else "",
+        }
+        for task in tasks
+        for held in task.addresses
+        if held.network_id == row.id and task.node_id in nodes
+    ]
+    shown = plain(row) | {"attached": attached, "clashes": clashes([row], found)}
+    render.inspect(shown, flags.output)
+
+
+def _ipv6(network: Network, address: str) -> dict[str, str]:
+    ipv6 = DualStack.of([network]).ipv6(address)
+    return {"ipv6_address": ipv6} if ipv6 else {}
+
+
+def _find(networks: Sequence[Network], reference: str) -> Network:
+    found = [row for row in networks if reference in {row.spec.name, row.id}]
+    found = found or [row for row in networks if row.id.startswith(reference)]
+    if len(found) == 1:
+        return found[0]
+    what = f"{len(found)} networks have an id" if found else "no network has a name or an id"
+    raise NotFound(f"{what} that begins with {reference!r}", remedy="swarmpy network ls")
+
+
+@app.command("attach")
+def attach(
+    network: Annotated[str, typer.Argument(metavar="NETWORK")],
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    node: Annotated[str, typer.Option(help="Default: this one.", show_default=False)] = "",
+) -> None:
+    """Make a place with a name for containers that are no tasks; print it for docker run --network.
+
+    Asked again, it prints the same. `swarmpy service rm NAME` gives the place up.
+    """
+    where = node or node_id_here()
+    if not where:
+        raise InvalidInput("this machine is no node", remedy="name one with --node")
+    with SyncClient.connect() as client:
+        wanted = attachment(name, _find(client.networks(), network).spec, client.node(where).id)
+        try:
+            client.create_service(wanted)
+        except AlreadyExists:
+            if not is_the_same(client.service(name).spec, wanted):
+                raise
+        client.wait_done(service=name)
+        task = max(client.tasks(service=name), key=lambda one: one.created_at_ms)
+    render.say(f"container:{task.status.container_id}")
+
+
+@app.command("rm")
+def rm(networks: Annotated[list[str], typer.Argument(metavar="NETWORK...")]) -> None:
+    """Forget networks that no service is attached to."""
+    with SyncClient.connect() as client:
+        for network in networks:
+            client.remove_network(network)
+            render.say(network)
+
+
+app.command("doctor")(doctor)
+app.command("top")(top)

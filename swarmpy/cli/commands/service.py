@@ -1,0 +1,264 @@
+"""`swarmpy service`: what shall run, how often, and how it is replaced."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.commands.rollouts import ServiceArgument
+from swarmpy.cli.commands.rollouts import app as rollouts
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, WaitFlags
+from swarmpy.cli.flags.choices import one_of
+from swarmpy.cli.flags.flags import ADDS, with_flags
+from swarmpy.cli.flags.ports import port_text
+from swarmpy.cli.flags.resolve_image import digests_of
+from swarmpy.cli.flags.service import ServiceFlags, UpdateFlags
+from swarmpy.cli.flags.service_change import apply_change
+from swarmpy.cli.flags.service_spec import apply_flags
+from swarmpy.cli.noun import noun
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.logs import LogFlags, print_logs
+from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import plain
+from swarmpy.cli.output.table import Columns
+from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.core.container.images import resolvable_images
+from swarmpy.core.model.present_run import recorded
+from swarmpy.core.model.service import is_job
+from swarmpy.core.update.halt import why_halted
+from swarmpy.pb.control_pb2 import ListServicesResponse, ServiceTally
+from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Service
+from swarmpy.pb.specs_pb2 import (
+    BareMode,
+    ContainerSpec,
+    GlobalJobMode,
+    GlobalMode,
+    ReplicatedJobMode,
+    ReplicatedMode,
+    ServiceSpec,
+    StatefulMode,
+    TaskSpec,
+)
+from swarmpy.pb.types_pb2 import UpdateConfig
+
+app = noun("Services. SERVICE is an id, a unique prefix of one, or a name.")
+app.registered_commands.extend(rollouts.registered_commands)
+
+MONITOR_S = 5.0
+"""Default of --update-monitor."""
+
+
+@app.command("create")
+@with_flags
+def create(
+    image: Annotated[str, typer.Argument(metavar="IMAGE")],
+    argv: Annotated[
+        list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
+    ] = None,
+    name: Annotated[str, typer.Option(help="Default: the image's.", show_default=False)] = "",
+    mode: Annotated[
+        str, typer.Option(metavar="replicated|global|stateful|bare|replicated-job|global-job")
+    ] = "replicated",
+    *,
+    flags: ServiceFlags,
+) -> None:
+    """Run a new service, and wait until it runs."""
+    spec = ServiceSpec(
+        name=name or name_of(image),
+        task=TaskSpec(containers=[ContainerSpec(name="main", image=image, args=argv or [])]),
+        update=UpdateConfig(parallelism=1, monitor_s=MONITOR_S),
+        rollback=UpdateConfig(parallelism=1, monitor_s=MONITOR_S),
+    )
+    _set_mode(spec, mode)
+    apply_flags(spec, flags)
+    with SyncClient.connect() as client:
+        _say_and_wait(client, client.create_service(spec), flags)
+
+
+@app.command("update", context_settings=ADDS)
+@with_flags
+def update(
+    service: ServiceArgument,
+    flags: UpdateFlags,
+) -> None:
+    """Change a service as given, replace its tasks as it says, and wait for that.
+
+    What adds may end with -add, as Docker writes it: --env-add is --env.
+    """
+    with SyncClient.connect() as client:
+        found = client.service(service)
+        spec = ServiceSpec()
+        spec.CopyFrom(found.spec)
+        apply_change(spec, flags)
+        spec.task.force_update += flags.force
+        if flags.rollback:
+            if spec != found.spec:
+                raise typer.BadParameter("--rollback changes nothing else")
+            updated = client.rollback(found.id)
+        else:
+            updated = _update(client, found, spec, flags)
+        _say_and_wait(client, updated, flags)
+
+
+def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: UpdateFlags) -> Service:
+    """Update a service to `spec`, with the digest that the tag of --image has now."""
+    images = [image for image in resolvable_images(spec) if image == flags.image]
+    resolved = client.resolve_images(images, service=found.id)
+    if spec == found.spec and not resolved.digests and not resolved.errors:
+        raise typer.BadParameter("nothing to change; --force replaces every task")
+    return client.update_service(
+        found.id,
+        spec,
+        version=found.version,
+        reason=flags.reason,
+        image_digests=digests_of(resolved),
+    )
+
+
+def _say_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> None:
+    render.say(service.id if flags.quiet else f"{service.id} {service.spec.name}")
+    wait(client, service, flags)
+
+
+@app.command("scale")
+@with_flags
+def scale(
+    scales: Annotated[list[str], typer.Argument(metavar="SERVICE=REPLICAS...")], flags: WaitFlags
+) -> None:
+    """Run more or fewer replicas, or have a job complete so often, and wait for that."""
+    wanted = [_scale(text) for text in scales]
+    with SyncClient.connect() as client:
+        for scaled, size in [(client.scale(service, size), size) for service, size in wanted]:
+            render.say(f"{scaled.spec.name} scaled to {size}")
+            wait(client, scaled, flags)
+
+
+@app.command("ls")
+@with_flags
+def ls(flags: ListFlags) -> None:
+    """List the services."""
+    with SyncClient.connect() as client:
+        answer = client.services()
+    show_services(answer, flags)
+
+
+@app.command("ps")
+@with_flags
+def ps(
+    service: ServiceArgument,
+    *,
+    flags: ListFlags,
+) -> None:
+    """List a service's tasks by slot, with what they replaced."""
+    with SyncClient.connect() as client:
+        tasks = client.tasks(service=service, ended=True)
+        show_tasks(client, tasks, flags, of=client.service(service))
+
+
+@app.command("inspect")
+@with_flags
+def inspect(service: ServiceArgument, flags: InspectFlags) -> None:
+    """Print one service, whole."""
+    with SyncClient.connect() as client:
+        render.inspect(client.service(service), flags.output)
+
+
+@app.command("logs")
+@with_flags
+def logs(service: ServiceArgument, flags: LogFlags) -> None:
+    """Print what a service's tasks said, in the order of time."""
+    with SyncClient.connect() as client:
+        print_logs(client, service, client.tasks(service=service, ended=True), flags)
+
+
+@app.command("rm")
+@with_flags
+def rm(
+    services: Annotated[list[str], typer.Argument(metavar="SERVICE...")],
+    flags: WaitFlags,
+    volumes: Annotated[
+        bool, typer.Option("--volumes", help="Lose the data of their slots, too.")
+    ] = False,
+) -> None:
+    """Stop and forget services; their names are free when it returns."""
+    with SyncClient.connect() as client:
+        ending = []
+        for service in services:
+            ending.append(client.remove_service(service, volumes=volumes))
+            render.say(service)
+        if not flags.detach:
+            client.wait_gone(services=ending, timeout_s=flags.timeout)
+
+
+@dataclass(frozen=True, slots=True)
+class _Row:
+    service: Service
+    tally: ServiceTally
+
+
+def _running(row: _Row) -> str:
+    tally = row.tally
+    if not is_job(row.service):
+        halted = " (updates paused)" if why_halted(row.service) else ""
+        return f"{tally.running}/{tally.wanted}{halted}"
+    is_failed = recorded(row.service).state == JOB_STATE_FAILED
+    state = "failed" if is_failed else f"{tally.running} running"
+    return f"{tally.completed}/{tally.wanted} completed, {state}"
+
+
+_COLUMNS: Columns[_Row] = {
+    "ID": lambda row: row.service.id,
+    "NAME": lambda row: row.service.spec.name,
+    "MODE": lambda row: str(row.service.spec.WhichOneof("mode")).replace("_", "-"),
+    "RUNNING": _running,
+    "IMAGE": lambda row: ", ".join(one.image for one in row.service.spec.task.containers),
+    "PORTS": lambda row: port_text(row.service.ports),
+    "AGE": lambda row: time.age(row.service.created_at_ms),
+}
+
+
+def show_services(answer: ListServicesResponse, flags: ListFlags) -> None:
+    """Print services with how many of their tasks run."""
+    tallies = {tally.service_id: tally for tally in answer.tallies}
+    rows = [
+        _Row(service, tallies[service.id])
+        for service in sorted(answer.services, key=lambda service: service.spec.name)
+    ]
+    render.listing(
+        rows,
+        _COLUMNS,
+        lambda row: row.service.id,
+        flags,
+        lambda row: {
+            **plain(row.service),
+            "running": row.tally.running,
+            "wanted": row.tally.wanted,
+        },
+    )
+
+
+def name_of(image: str) -> str:
+    """Return what a service of this image is called: `registry/team/web:1` is `web`."""
+    return image.rpartition("/")[2].partition("@")[0].partition(":")[0]
+
+
+def _set_mode(spec: ServiceSpec, mode: str) -> None:
+    modes = {
+        "replicated": ServiceSpec(replicated=ReplicatedMode(replicas=1)),
+        "global": ServiceSpec(**{"global": GlobalMode()}),  # type: ignore[arg-type]  # a keyword
+        "stateful": ServiceSpec(stateful=StatefulMode(replicas=1)),
+        "bare": ServiceSpec(bare=BareMode()),
+        "replicated-job": ServiceSpec(replicated_job=ReplicatedJobMode(completions=1)),
+        "global-job": ServiceSpec(global_job=GlobalJobMode()),
+    }
+    spec.MergeFrom(one_of(modes, mode, "--mode"))
+
+
+def _scale(text: str) -> tuple[str, int]:
+    service, _, replicas = text.rpartition("=")
+    if not service or not replicas.isdecimal():
+        raise typer.BadParameter(f"{text!r} is not SERVICE=REPLICAS; write web=3")
+    return service, int(replicas)

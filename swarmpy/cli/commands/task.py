@@ -1,0 +1,70 @@
+"""`swarmpy task`: one running thing, and a way into it."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import InspectFlags, ListFlags
+from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.noun import noun
+from swarmpy.cli.output import render
+from swarmpy.cli.output.logs import LogFlags, print_logs
+from swarmpy.cli.output.run_inside import run_inside
+from swarmpy.cli.output.tasks import show_tasks
+
+app = noun("Tasks. TASK is an id, a unique prefix of one, or SERVICE.SLOT.")
+
+TaskArgument = Annotated[str, typer.Argument(metavar="TASK")]
+
+
+@app.command("ls")
+@with_flags
+def ls(
+    node: Annotated[str, typer.Option(help="Only on this node.", show_default=False)] = "",
+    every: Annotated[bool, typer.Option("--all", "-a", help="Ended tasks too.")] = False,
+    *,
+    flags: ListFlags,
+) -> None:
+    """List the tasks of all services."""
+    with SyncClient.connect() as client:
+        show_tasks(client, client.tasks(node=node, ended=every), flags)
+
+
+@app.command("inspect")
+@with_flags
+def inspect(task: TaskArgument, flags: InspectFlags) -> None:
+    """Print one task, whole."""
+    with SyncClient.connect() as client:
+        render.inspect(client.task(task), flags.output)
+
+
+@app.command("logs")
+@with_flags
+def logs(task: TaskArgument, flags: LogFlags) -> None:
+    """Print what one task said."""
+    with SyncClient.connect() as client:
+        print_logs(client, task, [client.task(task)], flags)
+
+
+@app.command(
+    "exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False}
+)
+def exec_(
+    task: TaskArgument,
+    argv: Annotated[list[str], typer.Argument(metavar="COMMAND...")],
+    interactive: Annotated[
+        bool, typer.Option("--interactive", "-i", help="Send it this program's stdin.")
+    ] = False,
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="In this container of a pod, not the first.")
+    ] = "",
+    tty: Annotated[bool, typer.Option("--tty", "-t", help="Give it a terminal.")] = False,
+) -> None:
+    """Run a command inside a task, on whatever node it is; exit with its exit code."""
+    if argv[0] == "--" and len(argv) > 1:
+        argv = argv[1:]
+    with SyncClient.connect() as client:
+        run_inside(client, task, argv, interactive=interactive, tty=tty, container=container)

@@ -1,0 +1,86 @@
+"""`swarmpy net doctor`: the links between nodes, and what containers and clients meet on each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import chain
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.diagnose.faults import (
+    LinkFault,
+    by_remedy,
+    closed_on,
+    faults_of,
+    name_of,
+    narrow_ways,
+)
+from swarmpy.cli.diagnose.own_faults import is_own, left_out, own_faults
+from swarmpy.cli.flags.base import Format, FormatOption
+from swarmpy.cli.output import render
+from swarmpy.cli.output.serialize import plain
+from swarmpy.pb.control_pb2 import ExplainNetworkResponse
+from swarmpy.pb.dispatcher_pb2 import NodeProbe
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
+
+
+def doctor(output: FormatOption = Format.TABLE) -> None:
+    """Let every node try the way to every other one: gossip (UDP and TCP), managers' ports, the
+    size of packets. Let it also ask for names and call services as its containers do, and call
+    its published ports. Exit code 0 when all is well, 1 when something is not.
+    """
+    with SyncClient.connect() as client:
+        answer = client.explain_network()
+        nodes = {node.id: node for node in client.nodes().nodes}
+    if output is Format.TABLE:
+        well = _print(answer, nodes)
+    else:
+        render.dump([plain(probe) for probe in answer.probes], output)
+        well = not any(list(_faults(probe, nodes)) for probe in answer.probes)
+    if not well or answer.silent_ids:
+        raise typer.Exit(1)
+
+
+def _faults(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
+    return own_faults(probe, nodes) if is_own(probe) else faults_of(probe, nodes)
+
+
+def _print(answer: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
+    """Say what is wrong; return whether nothing is, silent nodes aside."""
+    for node_id in answer.silent_ids:
+        render.say(f"✘ {name_of(node_id, nodes)} did not report what it reaches")
+    ways = [probe for probe in answer.probes if not is_own(probe)]
+    faults = [list(faults_of(probe, nodes)) for probe in ways]
+    own = [fault for one in answer.probes if is_own(one) for fault in own_faults(one, nodes)]
+    own += [
+        fault
+        for node in nodes.values()
+        if node.status.state == NODE_STATE_READY
+        for fault in closed_on(node)
+    ]
+    for remedy, whats in by_remedy(chain(*faults, own)).items():
+        for what in whats:
+            render.say(f"✘ {what}")
+        if remedy:
+            render.say(f"  → {remedy}")
+    for note in (*narrow_ways(ways, nodes), *left_out(answer.probes, nodes)):
+        render.say(f"! {note}")
+    well = sum(not found for found in faults)
+    slowest = max((probe.datagram_s for probe in ways), default=0.0)
+    render.say(
+        f"{_mark(well == len(faults) and not answer.silent_ids)} {well} of {len(faults)} ways "
+        f"between nodes are well; the slowest answer took {slowest * 1000:.1f} ms"
+    )
+    if tried := [port for one in answer.probes if is_own(one) for port in one.ports]:
+        answered = sum(port.HasField("stream_s") for port in tried)
+        render.say(
+            f"{_mark(answered == len(tried))} {answered} of {len(tried)} names, services and "
+            "published ports answer on their nodes"
+        )
+    return well == len(faults) and not own
+
+
+def _mark(is_well: bool) -> str:
+    return "✔" if is_well else "✘"

@@ -1,0 +1,93 @@
+"""Ports as people write them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+import typer
+
+from swarmpy.cli.flags.parse import long_form
+from swarmpy.core.model.protocol import KNOWN, PROTOCOLS, TCP, protocol_word
+from swarmpy.manifest import units
+from swarmpy.pb.types_pb2 import (
+    PROTOCOL_TCP,
+    PUBLISH_MODE_HOST,
+    PUBLISH_MODE_MESH,
+    PUBLISH_MODE_ROUTED,
+    PortConfig,
+    Protocol,
+)
+
+_PORT = re.compile(
+    r"(?:(\d+(?:\.\d+){3}|\[[0-9a-f:.]+\]):)?(?:([\d-]+):)?([\d-]+)(?:/(\w+))?(?:@(\w+))?"
+)
+_MODES = {
+    "mesh": PUBLISH_MODE_MESH,
+    "ingress": PUBLISH_MODE_MESH,
+    "host": PUBLISH_MODE_HOST,
+    "routed": PUBLISH_MODE_ROUTED,
+}
+
+
+def ports(text: str) -> list[PortConfig]:
+    """Return the ports of `[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]`, or
+    of `published=...,target=...,protocol=...,mode=...`; numbers may be ranges of one length.
+    """
+    match = _PORT.fullmatch(_short_form(text) if "=" in text else text)
+    if match is None:
+        raise typer.BadParameter(f"{text!r} is not a port; write 8080:80, 53:53/udp or 80@host")
+    address, published, target, protocol, mode = match.groups()
+    if (protocol or TCP).lower() not in PROTOCOLS:
+        raise typer.BadParameter(f"{text!r}: the protocol is {KNOWN}, not {protocol}")
+    if (mode or "mesh").lower() not in _MODES:
+        raise typer.BadParameter(f"{text!r}: the mode is mesh, host or routed, not {mode}")
+    targets = _port_range(target, text)
+    publish = _port_range(published, text) if published else [0] * len(targets)
+    if len(publish) != len(targets):
+        raise typer.BadParameter(f"{text!r}: both ranges must have as many ports")
+    return [
+        PortConfig(
+            published=one_published,
+            target=one_target,
+            protocol=PROTOCOLS[(protocol or TCP).lower()],
+            mode=_MODES[(mode or "mesh").lower()],
+            address=(address or "").strip("[]"),
+        )
+        for one_published, one_target in zip(publish, targets, strict=True)
+    ]
+
+
+def _short_form(text: str) -> str:
+    given = dict(long_form(text))
+    known = {key: given.pop(key, "") for key in ("published", "target", "protocol", "mode")}
+    if given:
+        raise typer.BadParameter(f"{text!r}: {min(given)!r} is none of {', '.join(known)}")
+    published = known["published"] and f"{known['published']}:"
+    return f"{published}{known['target']}/{known['protocol'] or TCP}@{known['mode'] or 'mesh'}"
+
+
+def _port_range(digits: str, whole: str) -> Sequence[int]:
+    found = units.port_range(digits)
+    if found is None:
+        raise typer.BadParameter(f"{whole!r}: a port is a number from 1 to 65535")
+    return found
+
+
+def port_text(ports: Iterable[PortConfig]) -> str:
+    """Return `8080:80, 53:53/udp, 443:443@host, 80@routed`."""
+    return ", ".join(_one(port) for port in ports)
+
+
+def suffix(protocol: Protocol.ValueType) -> str:
+    """Return what follows a port: "" of TCP, else "/udp"."""
+    return "" if protocol == PROTOCOL_TCP else f"/{protocol_word(protocol)}"
+
+
+def _one(port: PortConfig) -> str:
+    protocol = suffix(port.protocol)
+    if port.mode == PUBLISH_MODE_ROUTED:
+        return f"{port.target}{protocol}@routed"
+    mode = "@host" if port.mode == PUBLISH_MODE_HOST else ""
+    where = f"[{port.address}]:" if ":" in port.address else port.address and f"{port.address}:"
+    return f"{where}{port.published or '?'}:{port.target}{protocol}{mode}"

@@ -1,0 +1,42 @@
+"""The `--resolve-image` option, and the registry lookups of the commands that deploy."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.choices import one_of
+from swarmpy.cli.output import render
+from swarmpy.pb.control_pb2 import ResolveImagesResponse
+from swarmpy.pb.specs_pb2 import StackSpec
+
+ResolveImageOption = Annotated[
+    str,
+    typer.Option(
+        metavar="always|changed|never",
+        help="Look up every tag at its registry, only tags that are new to the stack, or none. "
+        "With never, each task runs what the tag means on its node.",
+    ),
+]
+_DISABLES_PINNING = {"always": False, "changed": False, "never": True}
+
+
+def apply_mode(spec: StackSpec, mode: str) -> None:
+    """Turn off digest pinning in `spec` if `mode` is "never". Raises typer.BadParameter."""
+    if one_of(_DISABLES_PINNING, mode, "--resolve-image"):
+        for service in spec.services:
+            service.no_resolve_image = True
+
+
+def stack_digests(client: SyncClient, spec: StackSpec, mode: str) -> dict[str, str]:
+    """Return the digests to deploy a stack with, and warn of failed lookups."""
+    return digests_of(client.resolve_stack_images(spec, only_changed=mode == "changed"))
+
+
+def digests_of(response: ResolveImagesResponse) -> dict[str, str]:
+    """Return the digests that were found, and warn of failed lookups."""
+    for image, error in sorted(response.errors.items()):
+        render.warn(f"cannot resolve {image}, so services keep their current digest: {error}")
+    return dict(response.digests)

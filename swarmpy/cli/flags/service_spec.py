@@ -1,0 +1,261 @@
+"""What the flags of services and cron jobs make of a spec."""
+
+from __future__ import annotations
+
+from typing import Any, TypeVar
+
+import typer
+
+from swarmpy.cli.flags.choices import merge, one_of
+from swarmpy.cli.flags.container_spec import apply_to_container
+from swarmpy.cli.flags.parse import (
+    attachment,
+    budget,
+    counts,
+    dependency,
+    duration_s,
+    nano_cpus,
+    pairs,
+    ratio,
+    size_bytes,
+    spread,
+    toleration,
+)
+from swarmpy.cli.flags.ports import ports
+from swarmpy.cli.flags.service import SpecFlags
+from swarmpy.core.model.service import SCALED, resize
+from swarmpy.core.update.strategies import forget_batches, move_all_at_once
+from swarmpy.pb.specs_pb2 import (
+    CONTAINER_RESTART_ALWAYS,
+    CONTAINER_RESTART_NEVER,
+    CONTAINER_RESTART_ON_FAILURE,
+    ENDPOINT_MODE_DNS,
+    ENDPOINT_MODE_VIRTUAL_ADDRESS,
+    ServiceSpec,
+)
+from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_CONTINUE,
+    FAILURE_ACTION_PAUSE,
+    FAILURE_ACTION_ROLLBACK,
+    RESTART_CONDITION_ANY,
+    RESTART_CONDITION_NONE,
+    RESTART_CONDITION_ON_FAILURE,
+    UPDATE_ORDER_START_FIRST,
+    UPDATE_ORDER_STOP_FIRST,
+    UpdateConfig,
+)
+
+T = TypeVar("T")
+
+RESTARTS = {
+    "any": RESTART_CONDITION_ANY,
+    "on-failure": RESTART_CONDITION_ON_FAILURE,
+    "none": RESTART_CONDITION_NONE,
+}
+CONTAINER_RESTARTS = {
+    "always": CONTAINER_RESTART_ALWAYS,
+    "on-failure": CONTAINER_RESTART_ON_FAILURE,
+    "never": CONTAINER_RESTART_NEVER,
+}
+FAILURE_ACTIONS = {
+    "pause": FAILURE_ACTION_PAUSE,
+    "continue": FAILURE_ACTION_CONTINUE,
+    "rollback": FAILURE_ACTION_ROLLBACK,
+}
+ENDPOINT_MODES = {"vip": ENDPOINT_MODE_VIRTUAL_ADDRESS, "dnsrr": ENDPOINT_MODE_DNS}
+ORDERS = {"stop-first": UPDATE_ORDER_STOP_FIRST, "start-first": UPDATE_ORDER_START_FIRST}
+
+
+def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
+    """Change `spec` as the flags say. Raises typer.BadParameter."""
+    if not spec.task.containers:
+        spec.task.containers.add(name="main")
+    spec.labels.update(pairs(flags.label))
+    if flags.no_resolve_image is not None:
+        spec.no_resolve_image = flags.no_resolve_image
+    if flags.revisions_kept is not None:
+        spec.revisions_kept = flags.revisions_kept
+    merge(spec.depends_on, [dependency(one) for one in flags.depends_on], lambda one: one.service)
+    apply_to_container(spec.task.containers[0], flags)
+    _apply_resources(spec, flags)
+    _apply_placement(spec, flags)
+    _apply_restart(spec, flags)
+    _apply_update(spec, flags)
+    published = [one for text in flags.publish for one in ports(text)]
+    merge(spec.endpoint.ports, published, lambda port: (port.target, port.protocol))
+    if flags.endpoint_mode:
+        spec.endpoint.mode = one_of(ENDPOINT_MODES, flags.endpoint_mode, "--endpoint-mode")
+    merge(spec.task.networks, [attachment(one) for one in flags.network], lambda n: n.network)
+    _apply_number(spec, flags)
+    _apply_autoscale(spec, flags)
+    _apply_job(spec, flags)
+    _apply_importance(spec, flags)
+
+
+def _apply_importance(spec: ServiceSpec, flags: SpecFlags) -> None:
+    if flags.priority is not None:
+        spec.task.priority = flags.priority
+    if flags.disruption_max_unavailable:
+        spec.disruption.max_unavailable.CopyFrom(budget(flags.disruption_max_unavailable))
+    if flags.disruption_min_available:
+        spec.disruption.min_available.CopyFrom(budget(flags.disruption_min_available))
+
+
+def _apply_number(spec: ServiceSpec, flags: SpecFlags) -> None:
+    mode = spec.WhichOneof("mode")
+    if flags.replicas is not None:
+        if mode not in SCALED:
+            raise typer.BadParameter(
+                "--replicas is for replicated services, stateful ones and jobs"
+            )
+        resize(spec, flags.replicas)
+    _apply_stateful(spec, flags)
+    if flags.max_concurrent is not None:
+        if mode != "replicated_job":
+            raise typer.BadParameter("--max-concurrent is for replicated jobs")
+        spec.replicated_job.parallelism = flags.max_concurrent
+
+
+def _apply_stateful(spec: ServiceSpec, flags: SpecFlags) -> None:
+    given = (flags.parallel, flags.partition, flags.first_ordinal)
+    if all(value is None for value in given):
+        return
+    if spec.WhichOneof("mode") != "stateful":
+        raise typer.BadParameter("--parallel, --partition and --first-ordinal need --mode stateful")
+    if flags.parallel is not None:
+        spec.stateful.parallel = flags.parallel
+    if flags.partition is not None:
+        spec.stateful.partition = flags.partition
+    if flags.first_ordinal is not None:
+        spec.stateful.first_ordinal = flags.first_ordinal
+
+
+def _apply_autoscale(spec: ServiceSpec, flags: SpecFlags) -> None:
+    if flags.autoscale_max is not None:
+        spec.autoscale.max_replicas = flags.autoscale_max
+        spec.autoscale.min_replicas = spec.autoscale.min_replicas or 1
+    if flags.autoscale_min is not None:
+        spec.autoscale.min_replicas = flags.autoscale_min
+    if flags.autoscale_cpu:
+        spec.autoscale.cpu_ratio = ratio(flags.autoscale_cpu)
+    if flags.autoscale_memory:
+        spec.autoscale.memory_ratio = ratio(flags.autoscale_memory)
+    if flags.autoscale_tolerance:
+        spec.autoscale.tolerance = ratio(flags.autoscale_tolerance)
+    if flags.autoscale_down_window:
+        spec.autoscale.scale_down_window_s = duration_s(flags.autoscale_down_window)
+    if flags.autoscale_up_window:
+        spec.autoscale.scale_up_window_s = duration_s(flags.autoscale_up_window)
+
+
+def _apply_job(spec: ServiceSpec, flags: SpecFlags) -> None:
+    if flags.backoff_limit is not None:
+        spec.job.backoff_limit = flags.backoff_limit
+    if flags.active_deadline:
+        spec.job.active_deadline_s = duration_s(flags.active_deadline)
+    if flags.ttl_after_finish:
+        spec.job.ttl_after_finish_s = duration_s(flags.ttl_after_finish)
+
+
+def _apply_resources(spec: ServiceSpec, flags: SpecFlags) -> None:
+    if flags.reserve_cpu:
+        spec.task.reservations.nano_cpus = nano_cpus(flags.reserve_cpu)
+    if flags.reserve_memory:
+        spec.task.reservations.memory_bytes = size_bytes(flags.reserve_memory)
+    if flags.reserve_disk:
+        spec.task.reservations.disk_bytes = size_bytes(flags.reserve_disk)
+    spec.task.reservations.generic.update(counts(flags.generic_resource))
+    if flags.limit_cpu:
+        spec.task.limits.nano_cpus = nano_cpus(flags.limit_cpu)
+    _apply_memory(spec, flags)
+    if flags.limit_pids is not None:
+        spec.task.limits.pids = flags.limit_pids
+
+
+def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
+    """Change the limits of memory and swap: an engine knows that of both together."""
+    limits, host = spec.task.limits, spec.task.containers[0].host
+    swap_bytes = host.swap_bytes - limits.memory_bytes if host.swap_bytes > 0 else None
+    if flags.limit_memory:
+        limits.memory_bytes = size_bytes(flags.limit_memory)
+    if flags.memory_swap == "-1":
+        host.swap_bytes, swap_bytes = -1, None
+    elif flags.memory_swap:
+        swap_bytes = size_bytes(flags.memory_swap)
+        if not limits.memory_bytes:
+            raise typer.BadParameter("--memory-swap needs --limit-memory")
+    if swap_bytes is not None:
+        host.swap_bytes = limits.memory_bytes + swap_bytes
+    if flags.memory_swappiness is not None:
+        host.swappiness = flags.memory_swappiness
+
+
+def _apply_placement(spec: ServiceSpec, flags: SpecFlags) -> None:
+    placement = spec.task.placement
+    merge(placement.constraints, flags.constraint, str)
+    merge(placement.spread, [spread(one) for one in flags.placement_pref], str)
+    tolerations = [toleration(one) for one in flags.toleration]
+    merge(placement.tolerations, tolerations, lambda one: (one.key, one.effect))
+    if flags.replicas_max_per_node is not None:
+        placement.max_replicas_per_node = flags.replicas_max_per_node
+
+
+def _apply_restart(spec: ServiceSpec, flags: SpecFlags) -> None:
+    restart = spec.task.restart
+    if flags.container_restart:
+        spec.task.container_restart = one_of(
+            CONTAINER_RESTARTS, flags.container_restart, "--container-restart"
+        )
+    if flags.restart_condition:
+        restart.condition = one_of(RESTARTS, flags.restart_condition, "--restart-condition")
+    if flags.restart_delay:
+        restart.delay_s = duration_s(flags.restart_delay)
+    if flags.restart_max_attempts is not None:
+        restart.max_attempts = flags.restart_max_attempts
+    if flags.restart_window:
+        restart.window_s = duration_s(flags.restart_window)
+
+
+def _apply_update(spec: ServiceSpec, flags: SpecFlags) -> None:
+    if flags.update_max_surge or flags.update_max_unavailable:
+        forget_batches(spec.update)
+    _apply_batches(spec.update, flags, "update")
+    _apply_batches(spec.rollback, flags, "rollback")
+    if flags.update_max_surge:
+        spec.update.max_surge.CopyFrom(budget(flags.update_max_surge))
+    if flags.update_max_unavailable:
+        spec.update.max_unavailable.CopyFrom(budget(flags.update_max_unavailable))
+    if flags.update_progress_deadline:
+        spec.update.progress_deadline_s = duration_s(flags.update_progress_deadline)
+
+
+def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
+    """Apply the flags that updates and rollbacks both have."""
+
+    def given(name: str) -> Any:
+        return getattr(flags, f"{which}_{name}")
+
+    if order := given("order"):
+        update.order = one_of(ORDERS, order, f"--{which}-order")
+        if update.max_unavailable.ratio == 1 and not update.HasField("max_surge"):
+            _set_parallelism(update, 0)  # that is how all at once is said for the other order
+    if given("parallelism") is not None:
+        _set_parallelism(update, given("parallelism"))
+    if delay := given("delay"):
+        update.delay_s = duration_s(delay)
+    if monitor := given("monitor"):
+        update.monitor_s = duration_s(monitor)
+    if action := given("failure_action"):
+        update.failure_action = one_of(FAILURE_ACTIONS, action, f"--{which}-failure-action")
+    if failures := given("max_failure_ratio"):
+        update.max_failure_ratio = ratio(failures)
+
+
+def _set_parallelism(update: UpdateConfig, count: int) -> None:
+    """Go by batches again, or, with 0, by none."""
+    update.ClearField("max_surge")
+    update.ClearField("max_unavailable")
+    if count:
+        update.parallelism = count
+    else:
+        move_all_at_once(update)

@@ -1,0 +1,102 @@
+"""Starts an existing node if necessary, waits until it is ready, and reports the outcome."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from swarmpy.cli.output import render
+from swarmpy.daemon import bootstrap, recovery
+from swarmpy.daemon.addresses import address_conditions
+from swarmpy.daemon.diagnostics.conditions import Reason
+from swarmpy.daemon.diagnostics.readiness import wait_until_ready
+from swarmpy.daemon.settings import Settings
+from swarmpy.errors import TimedOut, WrongState
+from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
+
+DEFAULT_TIMEOUT_S = 30.0
+QUIET_S = 3.0
+"""An ordinary start passes through several conditions; they are printed only after this long."""
+NEXT_STEP = frozenset({Reason.LOCKED, Reason.NO_LEADER, Reason.MANAGER_UNREACHABLE})
+"""What a boot script resolves with its next commands: unlocking, or starting the other nodes."""
+
+
+def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool = False) -> None:
+    """Return when the node is ready.
+
+    Without `timeout_s`, also return when it only waits for `NEXT_STEP`, after printing that.
+    `renewed` means that the certificate on disk is newer than a running daemon's.
+
+    Raises:
+        WrongState: the node needs an operator.
+        TimedOut: it is not ready in time; the daemon keeps trying.
+    """
+    if not recovery.is_running(settings):
+        bootstrap.start(settings)
+    wait_s = DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
+    status = wait_until_ready(settings, wait_s, _Progress())
+    if status is None and (renewed or not recovery.has_valid_certificate(settings)):
+        _replace_old_daemon(settings)
+        status = wait_until_ready(settings, wait_s, _Progress())
+    if status is None:
+        _raise_for_operator(list(address_conditions(settings)))
+        render.say("the daemon runs already, in an older version that does not report readiness")
+    elif status.ready:
+        render.say("✔ the node is ready")
+    elif timeout_s is None and _is_next_step(status.conditions):
+        render.say("the daemon runs, but the node is not ready yet:")
+        for one in status.conditions:
+            render.say(f"  {one.message}" + (f"\n  → {one.remedy}" if one.remedy else ""))
+    else:
+        _raise_for_operator(status.conditions)
+        raise TimedOut(
+            f"the node is not ready after {wait_s:g} s; the daemon keeps trying\n"
+            + "\n".join(one.message for one in status.conditions),
+            remedy=_first_remedy(status.conditions) or "wait longer with --timeout",
+        )
+
+
+def _is_next_step(conditions: Sequence[NodeCondition]) -> bool:
+    reasons = {one.reason for one in conditions}
+    if Reason.LOCKED in reasons:  # a manager renews its certificate once it is unlocked
+        reasons -= {Reason.CERTIFICATE_INVALID, Reason.ENGINE_UNAVAILABLE}
+    return reasons <= NEXT_STEP
+
+
+def _replace_old_daemon(settings: Settings) -> None:
+    """Restart a daemon of an older version, which never recovers from an expired certificate."""
+    render.say("restarting the daemon, which runs an older version")
+    recovery.stop_daemon(settings)
+    if recovery.is_running(settings):
+        raise WrongState(
+            "the daemon runs in the foreground, in an older version that cannot recover from an "
+            "expired certificate",
+            remedy="restart it",
+        )
+    bootstrap.start(settings)
+
+
+def _raise_for_operator(conditions: Sequence[NodeCondition]) -> None:
+    if blocking := [one for one in conditions if one.needs_operator]:
+        raise WrongState(
+            "the node is not ready: " + "\n".join(one.message for one in blocking),
+            remedy=_first_remedy(blocking),
+        )
+
+
+def _first_remedy(conditions: Sequence[NodeCondition]) -> str:
+    return next((one.remedy for one in conditions if one.remedy), "")
+
+
+class _Progress:
+    """Prints each reason for waiting once."""
+
+    def __init__(self) -> None:
+        self._quiet_until_s = time.monotonic() + QUIET_S
+        self._printed: set[str] = set()
+
+    def __call__(self, status: GetStatusResponse) -> None:
+        for one in status.conditions:
+            if time.monotonic() >= self._quiet_until_s and one.reason not in self._printed:
+                self._printed.add(one.reason)
+                render.say(f"waiting: {one.message}")

@@ -1,0 +1,43 @@
+"""`swarmpy rejoin`: gets an existing node a new certificate."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
+from swarmpy.cli.local.lock_words import ask_for
+from swarmpy.cli.noun import verb
+from swarmpy.cli.output import render
+from swarmpy.daemon.settings import CLUSTER_PORT
+
+app = verb()
+
+
+@app.command()
+def rejoin(
+    address: Annotated[
+        str, typer.Argument(metavar="HOST[:PORT]", help="Cluster port of any manager.")
+    ],
+    token: Annotated[
+        str,
+        typer.Option(
+            help="From swarmpy token create --node; not needed within the grace period.",
+            envvar="SWARMPY_TOKEN",
+        ),
+    ] = "",
+    state_dir: StateDirOption = None,
+    timeout: ReadyTimeoutOption = None,
+) -> None:
+    """Restore this machine's node after its certificate has expired.
+
+    The node keeps its id, role and volumes. It is started and awaited as by swarmpy start.
+    """
+    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415
+
+    settings = bootstrap.settings_here(settings_of(state_dir))
+    identity = recovery.rejoin(settings, recovery.with_port(address, CLUSTER_PORT), token, ask_for)
+    render.say(f"node {identity.node_id} has a new certificate")
+    start_and_wait(settings, timeout, renewed=True)

@@ -1,0 +1,88 @@
+"""`swarmpy start`: starts this machine's node, optionally at a new address."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy.cli.flags.flags import Texts, many, none, with_flags
+from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
+from swarmpy.cli.noun import verb
+from swarmpy.cli.output import render
+from swarmpy.daemon.settings import Settings
+
+app = verb()
+
+
+@dataclass(frozen=True, slots=True)
+class StartFlags:
+    """Addresses that are left out stay as they are."""
+
+    foreground: Annotated[
+        bool,
+        typer.Option("--foreground", help="Become the node, for an init system that keeps it up."),
+    ] = False
+    state_dir: StateDirOption = None
+    timeout: ReadyTimeoutOption = None
+    advertise_addr: Annotated[
+        str,
+        typer.Option(
+            help="New address that other nodes reach this one by. The listen, data and published "
+            "addresses change with it if they were equal to the old one."
+        ),
+    ] = ""
+    listen_addr: Annotated[str, typer.Option(help="New address to listen on.")] = ""
+    data_path_addr: Annotated[
+        str,
+        typer.Option("--data-path-addr", "--data-addr", help="New address for overlay networks."),
+    ] = ""
+    published_addr: Annotated[
+        str, typer.Option(help="New address for published ports and HTTP.")
+    ] = ""
+    manager: Annotated[
+        Texts, many("HOST[:API_PORT]", "New address of a manager that this node cannot find.")
+    ] = none()
+
+
+@app.command()
+@with_flags
+def start(flags: StartFlags) -> None:
+    """Start this machine's node and wait until it is ready. With systemd it starts at every boot.
+
+    A new address restarts a running daemon; the node keeps its id and volumes.
+    Exit code 1: the node needs an operator. 5: it is not ready in time. Without --timeout, a node
+    that only waits for swarmpy unlock or for other managers prints that and exits with 0.
+    """
+    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon import bootstrap  # noqa: PLC0415
+
+    if flags.foreground and flags.timeout is not None:
+        raise typer.BadParameter("--timeout cannot be combined with --foreground")
+    settings = _reconfigure(bootstrap.settings_here(settings_of(flags.state_dir)), flags)
+    if flags.foreground and not bootstrap.running_pid(settings.state_dir):
+        bootstrap.run_foreground(settings)
+    start_and_wait(settings, flags.timeout)
+
+
+def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
+    """Store the addresses that the flags change, with the daemon stopped; return the settings."""
+    from swarmpy.daemon import recovery  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon.addresses import AddressChange, is_on_host  # noqa: PLC0415
+
+    changed = AddressChange(
+        flags.advertise_addr, flags.listen_addr, flags.data_path_addr, flags.published_addr
+    ).applied_to(settings)
+    managers = [recovery.with_port(one, settings.api_port) for one in flags.manager]
+    if changed == settings and not managers:
+        return settings
+    if not flags.foreground:
+        recovery.stop_daemon(settings)
+    recovery.reconfigure(settings, changed, managers)
+    old, new = settings.advertise_address, changed.advertise_address
+    if new != old:
+        render.say(f"the advertised address is now {new} (was {old})")
+        if not is_on_host(new):
+            render.warn(f"{new} is not on this host, which is right only behind NAT")
+    return changed

@@ -1,0 +1,21 @@
+"""Shows what a change would do, or has done, to each thing and its fields."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.cli.output import render
+from swarmpy.pb.control_pb2 import StackChange
+
+SIGNS = {"created": "+", "updated": "~", "removed": "-"}
+
+
+def show_changes(changes: Iterable[StackChange]) -> bool:
+    """Print them; return whether there is any."""
+    found = [change for change in changes if change.action in SIGNS]
+    for change in found:
+        render.say(f"{SIGNS[change.action]} {change.kind} {change.name}")
+        for field in change.fields:
+            before, after = field.before or "nothing", field.after or "nothing"
+            render.say(f"    {field.field}: {before} -> {after}")
+    return bool(found)

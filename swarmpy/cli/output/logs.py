@@ -1,0 +1,107 @@
+"""Prints log lines of many tasks as one story, in the order of time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.output import render, time
+from swarmpy.core.model.events import task_name
+from swarmpy.errors import SwarmPyError
+from swarmpy.pb.control_pb2 import LogsResponse
+from swarmpy.pb.dispatcher_pb2 import LogLine
+from swarmpy.pb.objects_pb2 import Task
+
+SORTED_LINES = 100_000
+"""So many lines are held to be sorted; what comes later is sorted among itself."""
+
+ALL = -1
+"""Number of lines that is all of them."""
+
+
+def _lines(text: str) -> int:
+    return ALL if text == "all" else int(text)
+
+
+@dataclass(frozen=True, slots=True)
+class LogFlags:
+    """Which lines, and what stands before them."""
+
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with new lines.")] = False
+    tail: Annotated[
+        int,
+        typer.Option("--tail", "-n", parser=_lines, metavar="N|all", help="Lines from the end."),
+    ] = "all"  # type: ignore[assignment]  # typer parses defaults as well
+    since: Annotated[
+        str,
+        typer.Option(metavar="DURATION|TIME", help="Not older than this: 10m, 2026-12-01T22:00Z."),
+    ] = ""
+    timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show the time.")] = False
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="Only this container of each task.")
+    ] = ""
+    raw: Annotated[bool, typer.Option("--raw", help="Print the lines alone.")] = False
+    no_resolve: Annotated[
+        bool, typer.Option("--no-resolve", help="Show ids of tasks and nodes, not names.")
+    ] = False
+    no_trunc: Annotated[bool, typer.Option("--no-trunc", hidden=True)] = False
+    """Asked for by habit: nothing is cut."""
+    no_task_ids: Annotated[bool, typer.Option("--no-task-ids", hidden=True)] = False
+    """Likewise: a task has its name there."""
+    details: Annotated[bool, typer.Option("--details", hidden=True)] = False
+    """Likewise: nodes keep none beside a line."""
+
+
+def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFlags) -> None:
+    """Print the lines of `ref`, whose tasks are `tasks`; warnings go to stderr."""
+    since_ms = time.past_ms(flags.since) if flags.since else 0
+    hosts: dict[str, str] = {}
+    names: dict[str, str] = {}
+    if not flags.no_resolve:
+        hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
+        names = {task.id: task_name(task, hosts) for task in tasks}
+    answers = client.logs(
+        ref, follow=flags.follow, tail=flags.tail, since_ms=since_ms, container=flags.container
+    )
+    for line in _in_order(answers, at_once=flags.follow):
+        if flags.raw:
+            render.say_raw(line.data)
+        else:
+            if not flags.no_resolve and line.task_id not in names:
+                _resolve(client, line, names, hosts)
+            moment = time.moment(line.at_ms) + " " if flags.timestamps else ""
+            render.say_line(_origin(line, names, hosts), moment, line.data, stderr=line.stderr)
+
+
+def _resolve(
+    client: SyncClient, line: LogLine, names: dict[str, str], hosts: dict[str, str]
+) -> None:
+    """Look up the names of a task that started later, and of its node; ids are the fallback."""
+    names[line.task_id] = line.task_id
+    with suppress(SwarmPyError):
+        if line.node_id not in hosts:
+            hosts[line.node_id] = client.node(line.node_id).description.hostname
+        names[line.task_id] = task_name(client.task(line.task_id), hosts)
+
+
+def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -> str:
+    name = names.get(line.task_id, line.task_id)
+    place = name if "@" in name else f"{name}@{hosts.get(line.node_id, line.node_id)}"
+    return f"{place} {line.container}" if line.container else place
+
+
+def _in_order(answers: Iterable[LogsResponse], *, at_once: bool) -> Iterator[LogLine]:
+    held: list[LogLine] = []
+    for answer in answers:
+        for warning in answer.warnings:
+            render.warn(warning)
+        held.extend(answer.lines)
+        if at_once or len(held) >= SORTED_LINES:
+            yield from sorted(held, key=lambda line: line.at_ms)
+            held.clear()
+    yield from sorted(held, key=lambda line: line.at_ms)

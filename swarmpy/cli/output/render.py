@@ -1,0 +1,211 @@
+"""All that SwarmPy prints in colour: tables, live progress, errors. The only importer of rich."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+from google.protobuf.message import Message
+from rich.console import Console
+from rich.live import Live
+from rich.padding import Padding
+from rich.segment import Segment, Segments
+from rich.table import Table
+from rich.text import Text
+
+from swarmpy.cli.flags.base import Format, ListFlags
+from swarmpy.cli.output import text_table
+from swarmpy.cli.output.serialize import plain
+from swarmpy.cli.output.table import Columns, Fields, chosen
+
+R = TypeVar("R")
+M = TypeVar("M", bound=Message)
+
+PIPE_COLUMNS = 10_000
+"""Width of what is not a terminal: nothing is cut, `grep` and `awk` see it whole."""
+COLOURS = {
+    "running": "green",
+    "ready": "green",
+    "complete": "green",
+    "completed": "green",
+    "active": "green",
+    "yes": "green",
+    "failed": "red",
+    "rejected": "red",
+    "orphaned": "red",
+    "down": "red",
+    "no": "red",
+    "warning": "yellow",
+    "pending": "yellow",
+    "drain": "yellow",
+    "pause": "yellow",
+}
+"""Of cells that are exactly this word."""
+GAP = "  "
+SENTENCES = frozenset({"WHY", "MESSAGE"})
+"""Last columns that people need to the end."""
+
+
+def console(*, stderr: bool = False) -> Console:
+    """Return a console for now's stdout or stderr; NO_COLOR and pipes get no colour."""
+    stream = sys.stderr if stderr else sys.stdout
+    return Console(
+        file=stream,
+        width=None if stream.isatty() else PIPE_COLUMNS,
+        highlight=False,
+        markup=False,
+        emoji=False,
+        soft_wrap=not stream.isatty(),
+    )
+
+
+def say(text: str) -> None:
+    """Print a line for people on stdout."""
+    console().print(text)
+
+
+def warn(text: str) -> None:
+    """Print a line for people on stderr."""
+    console(stderr=True).print(Text.assemble(("warning: ", "yellow"), text))
+
+
+def fail(message: str, remedy: str) -> None:
+    """Print an error as people need it: what happened, and what to do."""
+    to = console(stderr=True)
+    for line in message.splitlines() or [""]:
+        to.print(Text.assemble(("error: ", "bold red"), line))
+    if remedy:
+        to.print(Text.assemble(("hint: ", "cyan"), remedy))
+
+
+def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
+    """Return a borderless table; where the terminal is too narrow its widest columns are cut."""
+    result = Table(box=None, pad_edge=False, padding=(0, len(GAP), 0, 0), header_style="bold")
+    for header in headers:
+        result.add_column(_cell(header), no_wrap=header == "ID")
+    for row in rows:
+        result.add_row(*map(_cell, row))
+    return result
+
+
+def _cell(text: str) -> Text:
+    return Text(text, COLOURS.get(text, ""), no_wrap=True, overflow="ellipsis")
+
+
+def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
+    """Print a table; sentences that do not fit beside their row stand below it, whole."""
+    to = console()
+    widths = text_table.lines([headers, *rows], gap=GAP)[1]
+    if headers[-1] not in SENTENCES or sum(widths) + len(GAP) * len(widths) <= to.width:
+        to.print(table(rows, headers))
+        return
+    narrow = table([row[:-1] for row in rows], headers[:-1])
+    head, *lines = to.render_lines(narrow, pad=False)
+    to.print(Segments([*head, Segment.line()]), end="")
+    for line, row in zip(lines, rows, strict=True):
+        to.print(Segments([*line, Segment.line()]), end="")
+        if row[-1]:
+            to.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
+
+
+def show(
+    rows: Iterable[R], columns: Columns[R], output: Format, plainly: Callable[[R], Any]
+) -> None:
+    """Print a list as a table, or as JSON or YAML of `plainly` of each row, or by a template."""
+    if output.template:
+        lines = [output.template.fill(Fields(row, columns, plainly)) for row in rows]
+        if output.template.is_table:
+            cells = [line.split("\t") for line in (output.template.headers(), *lines)]
+            lines = text_table.lines(cells, gap=GAP)[0]
+        text_table.say(lines)
+    elif output is Format.TABLE:
+        cells = [[column(row) for column in columns.values()] for row in rows]
+        if is_live():
+            _print_table(cells, list(columns))
+        else:
+            text_table.say(text_table.lines([list(columns), *cells], gap=GAP)[0])
+    else:
+        dump([plainly(row) for row in rows], output)
+
+
+def show_one(row: R, columns: Columns[R], output: Format, plainly: Callable[[R], Any]) -> None:
+    """Print a row that comes after a list: one line of text, or of JSON or YAML."""
+    if output is Format.TABLE:
+        say("  ".join(column(row) for column in columns.values()))
+    elif output is Format.JSON:
+        say(json.dumps(plainly(row), ensure_ascii=False))
+    else:
+        dump([plainly(row)], output)
+
+
+def listing(
+    rows: Iterable[R],
+    columns: Columns[R],
+    identify: Callable[[R], str],
+    flags: ListFlags,
+    plainly: Callable[[Any], Any] = plain,
+) -> None:
+    """Print what `ls` of a noun found: with --quiet what `identify` calls each, else all of it."""
+    if flags.filter:
+        rows = [row for row in rows if chosen(Fields(row, columns, plainly), flags.filter)]
+    if flags.quiet:
+        text_table.say([identify(row) for row in rows])
+    else:
+        show(rows, columns, flags.output, plainly)
+
+
+def inspect(shown: Message | Mapping[str, Any], output: Format) -> None:
+    """Print one object, whole; a table of one object would say less, so it is YAML."""
+    whole = plain(shown) if isinstance(shown, Message) else shown
+    dump(whole, Format.YAML if output is Format.TABLE else output)
+
+
+def dump(value: Any, output: Format) -> None:
+    """Print plain values as JSON or YAML, or by a template."""
+    if output.template:
+        say(output.template.fill(Fields(value, {}, lambda found: found)))
+    elif output is Format.JSON:
+        say(json.dumps(value, indent=2, ensure_ascii=False))
+    else:
+        from swarmpy.cli.output.as_yaml import as_yaml  # noqa: PLC0415  tables need no yaml
+
+        say(as_yaml(value).rstrip())
+
+
+@contextmanager
+def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[str]], str], None]]:
+    """Yield a function that replaces the rows, and a line below, on the terminal."""
+    with Live(console=console(), auto_refresh=False, transient=True) as live:
+
+        def update(rows: Sequence[Sequence[str]], below: str) -> None:
+            grid = Table.grid()
+            grid.add_row(table(rows, headers))
+            grid.add_row(Text(below, "dim"))
+            live.update(grid, refresh=True)
+
+        yield update
+
+
+def is_live() -> bool:
+    """Whether somebody watches a terminal that can redraw."""
+    return console().is_terminal and not console().is_dumb_terminal
+
+
+ORIGIN_COLOURS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
+
+
+def say_line(origin: str, moment: str, data: bytes, *, stderr: bool) -> None:
+    """Print a log line behind where it comes from; each origin keeps its colour."""
+    colour = ORIGIN_COLOURS[sum(origin.encode()) % len(ORIGIN_COLOURS)]
+    line = data.decode(errors="replace")
+    text = Text.assemble((f"{origin} | ", colour), (moment, "dim"), line)
+    console(stderr=stderr).print(text)
+
+
+def say_raw(data: bytes) -> None:
+    """Print bytes as they are, and end the line."""
+    sys.stdout.buffer.write(data + b"\n")
+    sys.stdout.flush()

@@ -1,0 +1,99 @@
+"""Lists tasks by slot: what runs, what it replaced, and why what does not run does not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from itertools import groupby
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import ListFlags
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.serialize import plain, word
+from swarmpy.cli.output.table import Columns
+from swarmpy.core.model.events import task_name, why_ended
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import restarts_of
+from swarmpy.core.model.task import has_failed, is_live, is_ready
+from swarmpy.core.update.halt import why_halted
+from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.types_pb2 import TaskState
+
+
+@dataclass(frozen=True, slots=True)
+class _Row:
+    task: Task
+    name: str
+    hostname: str
+    node: Node
+    halted: str
+    """Why it is not updated."""
+
+    @property
+    def why(self) -> str:
+        """Why it does not run, or may not."""
+        task = self.task
+        if is_down(self.node) and is_live(task):
+            return f"{self.hostname} is down: this is what it said last"
+        if is_ready(task):
+            return f"of an older version: {self.halted}" if self.halted else ""
+        if has_failed(task):
+            return why_ended(task)
+        silence = self.node.status.engine_silence if is_live(task) else ""
+        return task.pending_reason or silence or task.status.error or task.status.message
+
+
+_COLUMNS: Columns[_Row] = {
+    "NAME": lambda row: row.name,
+    "ID": lambda row: row.task.id,
+    "NODE": lambda row: row.hostname,
+    "STATE": lambda row: word(TaskState.DESCRIPTOR, row.task.status.state),
+    "READY": lambda row: _ready(row.task),
+    "RESTARTS": lambda row: str(restarts_of(row.task.status.containers) or ""),
+    "SINCE": lambda row: time.age(row.task.status.since_ms or row.task.updated_at_ms),
+    "IMAGE": lambda row: ", ".join(one.image for one in row.task.spec.containers),
+    "WHY": lambda row: row.why,
+}
+
+
+def show_tasks(
+    client: SyncClient, tasks: Iterable[Task], flags: ListFlags, *, of: Service | None = None
+) -> None:
+    """Print tasks grouped by slot, the newest first, its predecessors indented under it.
+
+    Those of one service, `of`, also say why they are not updated.
+    """
+    nodes = {node.id: node for node in client.nodes().nodes}
+    hostnames = {node.id: node.description.hostname for node in nodes.values()}
+    rows = [
+        _Row(
+            task,
+            ("  \\_ " if older else "") + name,
+            hostnames.get(task.node_id, task.node_id),
+            nodes.get(task.node_id, Node()),
+            why_halted(of) if of and task.spec_version < of.spec_version else "",
+        )
+        for name, slot in _slots(tasks, hostnames)
+        for older, task in enumerate(slot)
+    ]
+    render.listing(rows, _COLUMNS, lambda row: row.task.id, flags, lambda row: plain(row.task))
+
+
+def _slots(tasks: Iterable[Task], hostnames: Mapping[str, str]) -> Iterable[tuple[str, list[Task]]]:
+    def name(task: Task) -> str:
+        return task_name(task, hostnames)
+
+    ordered = sorted(
+        tasks, key=lambda task: (task.service_name, task.slot, name(task), *_newest_first(task))
+    )
+    return [(key, list(slot)) for key, slot in groupby(ordered, key=name)]
+
+
+def _newest_first(task: Task) -> tuple[bool, int, str]:
+    return (not is_live(task), -task.created_at_ms, task.id)
+
+
+def _ready(task: Task) -> str:
+    """Return "1/2" for a pod: how many of its containers are ready."""
+    mains = [one for one in task.status.containers if not one.init]
+    return f"{sum(one.ready for one in mains)}/{len(mains)}" if mains else ""

@@ -1,0 +1,151 @@
+"""Decides when a pinned or slot volume is bound to another node that holds its data.
+
+A machine gets a new node id when it rejoins after `restore`, `--force-new-cluster` or `leave`.
+Nodes report the volumes they hold, and holders other than the owner become the volume's candidates.
+A volume is reattached automatically only when all of these are true:
+
+- The owner cannot write any more: it was removed, or it is down and the candidate replaced it.
+- There is exactly one candidate, and it is ready.
+- The candidate joined after the owner was last known to have the current data. A node that was a
+  member before that has an older copy, or only shares the owner's engine.
+
+Otherwise an operator decides, with `swarmpy volume reattach`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from swarmpy.core.model import events
+from swarmpy.core.model.actions import Action, EndTask, SetDesiredState, SetVolumeNodes
+from swarmpy.core.model.node import is_down, is_ready
+from swarmpy.core.model.task import has_node, is_live, keeps_slot
+from swarmpy.core.model.volumes import is_made_for_a_slot
+from swarmpy.errors import InUse, WrongState
+from swarmpy.pb.objects_pb2 import Node, Task, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
+from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN
+
+
+def can_be_reattached(volume: Volume) -> bool:
+    """Return whether the volume's data is on a single node and is to be kept."""
+    is_single = volume.spec.scope == VOLUME_SCOPE_PINNED or is_made_for_a_slot(volume)
+    return is_single and not volume.removing
+
+
+def owner_id(volume: Volume) -> str:
+    """Return the id of the node that the volume is bound to, or "" if there is none."""
+    return volume.node_ids[0] if volume.node_ids else ""
+
+
+def replaces(node: Node, old: Node) -> bool:
+    """Return whether `node` is the machine of `old` with a new identity.
+
+    Two daemons cannot listen on one gossip address, so the old one no longer runs.
+    """
+
+    def machine(one: Node) -> tuple[str, str, str]:
+        return (one.description.hostname, one.status.address, one.status.gossip_address)
+
+    return node.created_at_ms > old.created_at_ms and machine(node) == machine(old)
+
+
+def reconcile(
+    volume: Volume, nodes: Mapping[str, Node], tasks: Iterable[Task], now_ms: int
+) -> Iterator[Action]:
+    """Yield the automatic reattachment of a volume, or a warning that an operator must decide.
+
+    `nodes` holds the owner and the candidates that are still members; `tasks` are the owner's.
+    """
+    if not can_be_reattached(volume) or not volume.candidate_node_ids:
+        return
+    owner = nodes.get(owner_id(volume))
+    holders = [nodes[one] for one in volume.candidate_node_ids if one in nodes]
+    if owner is not None and not (is_down(owner) and any(replaces(one, owner) for one in holders)):
+        # A candidate that left counts as a second copy until the owner is seen working again.
+        if is_ready(owner) and len(holders) < len(volume.candidate_node_ids):
+            remaining = tuple(one.id for one in holders)
+            yield SetVolumeNodes(volume.id, owner.id, remaining, volume.confirmed_at_ms)
+        return
+    current_since_ms = max(volume.created_at_ms, volume.confirmed_at_ms)
+    is_only_copy = len(volume.candidate_node_ids) == len(holders) == 1
+    if is_only_copy and holders[0].created_at_ms > current_since_ms:
+        if is_ready(holders[0]):
+            yield from reattach(volume, holders[0], nodes, tasks, now_ms)
+    elif holders:
+        message = (
+            f"its node is gone, and its data is on {_names(holders)}; choose the node that has the "
+            f"current data: swarmpy volume reattach {volume.spec.name} NODE"
+        )
+        yield events.of_volume(volume, "VolumeStranded", message, warning=True)
+
+
+def reattach(
+    volume: Volume, node: Node, members: Collection[str], tasks: Iterable[Task], now_ms: int
+) -> Iterator[Action]:
+    """Yield the actions that bind a volume to `node` and end its `tasks` on the previous owner.
+
+    `members` holds at least the ids of the candidates that are still in the swarm.
+    """
+    others = tuple(one for one in volume.candidate_node_ids if one != node.id and one in members)
+    yield SetVolumeNodes(volume.id, node.id, others, now_ms)
+    rows = list(tasks)
+    yield from stop_waiting(volume, rows)
+    for task in _users(volume, rows):
+        if keeps_slot(task):
+            yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
+        error = f"volume {volume.spec.name} was reattached to {_names([node])}"
+        yield EndTask(task.id, TASK_STATE_ORPHANED, error)
+    message = f"reattached to {_names([node])}; its previous node was {owner_id(volume) or 'none'}"
+    yield events.of_volume(volume, "VolumeReattached", message)
+
+
+def stop_waiting(volume: Volume, tasks: Iterable[Task]) -> Iterator[Action]:
+    """Yield the actions that stop those of `tasks` that are pending because of the volume.
+
+    A task never changes its node, so the orchestrator has to create replacements.
+    """
+    for task in tasks:
+        is_pending = task.bound_by and keeps_slot(task) and not has_node(task)
+        if is_pending and volume.spec.name in task.bound_by.split(", "):
+            yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
+
+
+def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterable[Task]) -> None:
+    """Check an operator's request to bind a volume to `node`. `tasks` are the owner's.
+
+    Raises:
+        WrongState: the node does not report the data, or is not ready.
+        InUse: a task may still write the volume on its owner.
+    """
+    name = volume.spec.name
+    if node.id not in volume.candidate_node_ids:
+        raise WrongState(
+            f"node {_names([node])} does not report holding the data of volume {name!r}",
+            remedy="choose a node under ALSO ON in swarmpy volume ls; a node reports a volume once "
+            "it runs this version of swarmpy and no container of another node uses the volume",
+        )
+    if not is_ready(node):
+        raise WrongState(
+            f"node {_names([node])} is not ready, so it cannot confirm that it holds {name!r}",
+            remedy="start it, then repeat the command",
+        )
+    task = next(_users(volume, tasks), None)
+    if owner is None or task is None or (is_down(owner) and replaces(node, owner)):
+        return
+    remedy = f"stop it first: swarmpy service scale {task.service_name}=0"
+    if is_down(owner):
+        remedy = f"make sure that nothing runs on that node, then: swarmpy node rm {owner.id}"
+    raise InUse(
+        f"volume {name!r} may still be written by {events.task_name(task)} on {_names([owner])}",
+        remedy=remedy,
+    )
+
+
+def _users(volume: Volume, tasks: Iterable[Task]) -> Iterator[Task]:
+    return (task for task in tasks if is_live(task) and volume.id in task.volumes.values())
+
+
+def _names(nodes: Iterable[Node]) -> str:
+    """Return hostnames with ids, because a rejoined machine has the hostname of its old node."""
+    return ", ".join(f"{events.node_name(node, node.id)} ({node.id})" for node in nodes)

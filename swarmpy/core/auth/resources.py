@@ -1,0 +1,57 @@
+"""The resources that access rules speak of, in Kubernetes' words, and what they are made from."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from swarmpy.core.model.kind import kind_of
+from swarmpy.pb.objects_pb2 import Service
+
+CORE, APPS, BATCH, EXTENSIONS = "", "apps", "batch", "extensions"
+NETWORKING, ACCESS = "networking.k8s.io", "rbac.authorization.k8s.io"
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    groups: tuple[str, ...]
+    """API groups that it is, or was, in; the present one first."""
+    tables: tuple[str, ...]
+    """Whose rows its objects are made from."""
+    is_workload: bool = False
+    """It says what runs in containers."""
+
+
+_TASKS = ("stacks", "services", "tasks")
+RESOURCES: Mapping[str, Resource] = {
+    "pods": Resource((CORE,), (*_TASKS, "nodes"), is_workload=True),
+    "replicationcontrollers": Resource((CORE,), _TASKS, is_workload=True),
+    "services": Resource((CORE,), ("stacks", "services", "load_balancers", "nodes")),
+    "daemonsets": Resource((APPS, EXTENSIONS), _TASKS, is_workload=True),
+    "deployments": Resource((APPS, EXTENSIONS), _TASKS, is_workload=True),
+    "replicasets": Resource((APPS, EXTENSIONS), (*_TASKS, "revisions"), is_workload=True),
+    "statefulsets": Resource((APPS,), _TASKS, is_workload=True),
+    "cronjobs": Resource((BATCH,), ("stacks", "services", "cron_jobs"), is_workload=True),
+    "jobs": Resource((BATCH,), (*_TASKS, "cron_jobs"), is_workload=True),
+    "horizontalpodautoscalers": Resource(("autoscaling",), ("stacks", "services")),
+    "ingresses": Resource((NETWORKING, EXTENSIONS), ("stacks", "routes", "nodes")),
+    "networkpolicies": Resource((NETWORKING, EXTENSIONS), ("stacks", "network_policies")),
+    "poddisruptionbudgets": Resource(("policy",), _TASKS),
+    "persistentvolumeclaims": Resource((CORE,), ("stacks", "volumes")),
+    "persistentvolumes": Resource((CORE,), ("stacks", "volumes", "nodes")),
+    "configmaps": Resource((CORE,), ("stacks", "configs")),
+    "secrets": Resource((CORE,), ("stacks", "secrets")),
+    "serviceaccounts": Resource((CORE,), ("stacks", "accounts")),
+    "roles": Resource((ACCESS,), ("stacks", "roles")),
+    "rolebindings": Resource((ACCESS,), ("stacks", "role_bindings")),
+    "clusterroles": Resource((ACCESS,), ("roles",)),
+    "clusterrolebindings": Resource((ACCESS,), ("role_bindings",)),
+    "nodes": Resource((CORE,), ("nodes",)),
+    "namespaces": Resource((CORE,), ("stacks",)),
+    "events": Resource((CORE, "events.k8s.io"), (*_TASKS, "nodes", "events")),
+}
+
+
+def resource_of(service: Service) -> str:
+    """Return "deployments" and the like for what a service is."""
+    return f"{kind_of(service).lower()}s"

@@ -1,0 +1,82 @@
+"""The settings of a swarm: what they may be, and how some of them change."""
+
+from __future__ import annotations
+
+import ipaddress
+from itertools import combinations
+
+from swarmpy.core.allocator.subnets import CUT_BITS
+from swarmpy.core.auth.pod_security import LEVELS
+from swarmpy.core.cluster.gossip_profile import PROFILES
+from swarmpy.core.routes.host_claims import ANY_HOST
+from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.placement import check_strategy
+from swarmpy.core.validation.route import check_acme, check_host
+from swarmpy.core.validation.validate_disruption import check_rebalance
+from swarmpy.pb.specs_pb2 import ClusterSpec
+
+HEARTBEAT_MIN_S, HEARTBEAT_MAX_S = 0.5, 60.0
+HISTORY_MAX = 1000
+DAY_S = 86400.0
+CERTIFICATE_GRACE_S = 365 * DAY_S
+
+
+def certificate_grace_s(spec: ClusterSpec) -> float:
+    """Return how long after its certificate's expiry a node may renew it without a token."""
+    is_set = spec.HasField("node_certificate_grace_s")
+    return spec.node_certificate_grace_s if is_set else CERTIFICATE_GRACE_S
+
+
+def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
+    """Change what `settings` has, and nothing else: lists and messages as a whole."""
+    for field, _ in settings.ListFields():
+        spec.ClearField(field.name)  # type: ignore[arg-type]
+    spec.MergeFrom(settings)
+    spec.shared_hosts[:] = sorted({host.lower() for host in spec.shared_hosts} - {""})
+
+
+def check_settings(settings: ClusterSpec, faults: Faults) -> None:
+    """Note what a swarm cannot be told."""
+    check_strategy(settings.strategy, faults)
+    check_rebalance(settings.rebalance, faults.under("rebalance"))
+    check_acme(settings.acme, faults.under("acme"))
+    if (profile := settings.gossip_profile) and profile not in PROFILES:
+        known = f"one of {', '.join(PROFILES)}"
+        faults.add("gossip_profile", f"is {profile!r}", known, "take lan for fewer packets")
+    if settings.heartbeat_s:
+        least, most = HEARTBEAT_MIN_S, HEARTBEAT_MAX_S
+        faults.check_number("heartbeat_s", settings.heartbeat_s, least, most)
+    faults.check_number("task_history", settings.task_history, 0, HISTORY_MAX)
+    if settings.node_certificate_ttl_s:  # nodes look once an hour whether theirs is old
+        least, most = DAY_S, 3650 * DAY_S
+        faults.check_number("node_certificate_ttl_s", settings.node_certificate_ttl_s, least, most)
+    grace_s = settings.node_certificate_grace_s
+    faults.check_number("node_certificate_grace_s", grace_s, 0, 3650 * DAY_S)
+    for number, host in enumerate(settings.shared_hosts):
+        if host not in {"", ANY_HOST}:
+            check_host(f"shared_hosts[{number}]", host, faults)
+    if (level := settings.default_pod_security) and level not in LEVELS:
+        known = f"one of {', '.join(LEVELS)}"
+        faults.add("default_pod_security", f"is {level!r}", known, "correct it")
+    _check_pools(list(settings.address_pools), faults)
+
+
+def _check_pools(texts: list[str], faults: Faults) -> None:
+    pools = []
+    for number, text in enumerate(texts):
+        try:
+            pools.append(ipaddress.IPv4Network(text))
+        except ValueError as wrong:
+            expected = "an IPv4 network such as 10.48.0.0/12"
+            faults.add(f"address_pools[{number}]", f"is {text!r} ({wrong})", expected, "correct it")
+            continue
+        if pools[-1].prefixlen > CUT_BITS:
+            faults.add(
+                f"address_pools[{number}]",
+                f"is {text}",
+                f"a /{CUT_BITS} at least, for one network",
+                "take a larger one",
+            )
+    for one, other in combinations(pools, 2):
+        if one.overlaps(other):
+            faults.add("address_pools", f"has {one} and {other}", "none within another", "drop one")

@@ -1,0 +1,162 @@
+"""Decides which digest each image of a service runs.
+
+A digest comes from a registry lookup at deployment, from the service's previous version, or else
+from the first node that has the image.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from swarmpy.core.container.image_name import images_of, is_digest, is_tagged_name
+from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
+from swarmpy.core.model.task import is_live, keeps_slot
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePins, Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+
+NO_DIGESTS: Mapping[str, str] = {}
+
+
+def digests_for(service: Service) -> Mapping[str, str]:
+    """Return image -> digest that a new task of a service is to run."""
+    pins = service.image_pins
+    is_of_now = pins.spec_version == service.spec_version and not service.spec.no_resolve_image
+    return pins.digests if is_of_now else {}
+
+
+def pins_after(service: Service, task: Task) -> ImagePins | None:
+    """Return a service's pins with what a task of its present version says; None when that adds
+    nothing. What is pinned stays: of several nodes the first one decides.
+    """
+    if service.spec.no_resolve_image or task.spec_version != service.spec_version:
+        return None
+    known = digests_for(service)
+    said = task.status.image_digests
+    added = {
+        image: said[image]
+        for image in images_of(service.spec.task)
+        if image in said and image not in known and "@" not in image
+    }
+    if not added:
+        return None
+    resolved = [image for image in service.image_pins.resolved if image in known]
+    return ImagePins(
+        spec_version=service.spec_version, digests={**known, **added}, resolved=resolved
+    )
+
+
+def resolvable_images(spec: ServiceSpec) -> list[str]:
+    """Return the images of a service whose tags are looked up at a registry."""
+    if spec.no_resolve_image:
+        return []
+    pulled = (one for one in all_containers(spec.task) if one.pull_policy != PULL_POLICY_NEVER)
+    return sorted({one.image for one in pulled if is_tagged_name(one.image)} - {PAUSE_IMAGE})
+
+
+def validate_digests(digests: Mapping[str, str]) -> None:
+    """Raise InvalidInput unless every value is a content digest."""
+    for image, digest in sorted(digests.items()):
+        if not is_digest(digest):
+            raise InvalidInput(
+                f"image_digests[{image}]: invalid digest {digest!r}",
+                remedy="pass sha256: followed by 64 hexadecimal digits, as ResolveImages returns",
+            )
+
+
+def next_pins(service: Service, spec: ServiceSpec, resolved: Mapping[str, str]) -> ImagePins:
+    """Return the pins for an update of `service` to `spec`, without their version.
+
+    `resolved` holds the results of registry lookups. Any other image keeps its digest, because a
+    node's local tag may be older. The exceptions apply when tasks are replaced anyway: a forced
+    update follows the tag again if it is always pulled, and a digest that only a node reported is
+    dropped by a forced update and by the pull policies `always` and `never`.
+    """
+    if spec.no_resolve_image:
+        return ImagePins()
+    current, digests = digests_for(service), {}
+    was_resolved = set(service.image_pins.resolved) & current.keys()
+    is_forced = spec.task.force_update > service.spec.task.force_update
+    for container in all_containers(spec.task):
+        image, policy = container.image, container.pull_policy
+        if image in was_resolved and policy != PULL_POLICY_NEVER:
+            is_dropped = is_forced and policy == PULL_POLICY_ALWAYS
+        else:
+            is_dropped = is_forced or policy in {PULL_POLICY_ALWAYS, PULL_POLICY_NEVER}
+        if image in current and not (is_dropped and spec.task != service.spec.task):
+            digests[image] = current[image]
+    looked_up = {image: resolved[image] for image in resolvable_images(spec) if image in resolved}
+    return ImagePins(
+        digests={**digests, **looked_up},
+        resolved=sorted((was_resolved & digests.keys()) | looked_up.keys()),
+    )
+
+
+def changed_digests(
+    service: Service, spec: ServiceSpec, resolved: Mapping[str, str], tasks: Iterable[Task]
+) -> dict[str, tuple[str, str]]:
+    """Return image -> (old digest or "", new digest) for the lookups that change what runs.
+
+    Tasks that started before a digest was pinned may run another one, so `tasks` count too.
+    """
+    images = [image for image in resolvable_images(spec) if image in resolved]
+    if not images:
+        return {}
+    current, changed = digests_for(service), {}
+    live = [
+        task
+        for task in tasks
+        if task.spec_version == service.spec_version and is_live(task) and keeps_slot(task)
+    ]
+    for image in images:
+        new = resolved[image]
+        running = (task.status.image_digests.get(image, new) for task in live)
+        old = next((one for one in (current.get(image, ""), *running) if one != new), new)
+        if old != new:
+            changed[image] = (old, new)
+    return changed
+
+
+def runs_pinned_digests(service: Service, task: Task) -> bool:
+    """Return whether a task with the service's task spec also runs its digests."""
+    digests = digests_for(service)
+    if service.rollout.state == ROLLOUT_STATE_ROLLING_BACK and not service.spec.no_resolve_image:
+        # The version to return to may have run an image that has no digest.
+        has_extra_pin = not task.image_digests.keys() <= digests.keys()
+        if has_extra_pin:
+            return False
+    return all(
+        (task.status.image_digests.get(image) or task.image_digests.get(image)) == digest
+        for image, digest in digests.items()
+    )
+
+
+def restored_pins(service: Service, spec: ServiceSpec, digests: Mapping[str, str]) -> ImagePins:
+    """Return the pins for a rollback to `spec`, which ran `digests`, without their version."""
+    if spec.no_resolve_image:
+        return ImagePins()
+    current, was_resolved = digests_for(service), service.image_pins.resolved
+    reported = {image: current[image] for image in current if image not in was_resolved}
+    known = {**reported, **digests} if spec.task == service.spec.task else digests
+    kept = {image: known[image] for image in images_of(spec.task) if image in known}
+    return ImagePins(digests=kept, resolved=sorted(kept) if was_resolved else ())
+
+
+def set_pins(service: Service, pins: ImagePins) -> None:
+    """Make `pins` the pins of the service's current spec version."""
+    service.ClearField("image_pins")
+    if pins.digests:
+        service.image_pins.CopyFrom(pins)
+        service.image_pins.spec_version = service.spec_version
+
+
+def common_digests(services: Iterable[Service]) -> dict[str, str]:
+    """Return image -> pinned digest, without the images on which the services disagree."""
+    found: dict[str, set[str]] = {}
+    for service in services:
+        digests = digests_for(service)
+        for image in images_of(service.spec.task):
+            found.setdefault(image, set()).add(digests.get(image, ""))
+    single = {image: min(digests) for image, digests in found.items() if len(digests) == 1}
+    return {image: digest for image, digest in single.items() if digest}

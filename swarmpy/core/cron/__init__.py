@@ -1,1 +1,0 @@
-"""Cron jobs: when their schedule says so, and which runs that makes."""

@@ -1,0 +1,71 @@
+"""Groups a service's tasks by slot: the place that one task at a time fills.
+
+A replicated service has slots 1, 2, 3...; where a service runs once on every node, each
+node is a slot. Tasks that replace each other share one. For a while it may hold two, during
+a restart or an update, so sizes are counted in slots, never in tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from swarmpy.core.model.task import is_live, is_ready, keeps_slot
+from swarmpy.pb.objects_pb2 import Task
+
+SlotKey: TypeAlias = tuple[int, str]
+"""(number, "") or (0, node id)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Slot:
+    """All the tasks of one slot, oldest first; at least one."""
+
+    key: SlotKey
+    tasks: tuple[Task, ...]
+    holders: tuple[Task, ...]
+    """Those that keep it, oldest first; none when the slot is free."""
+
+    @property
+    def number(self) -> int:
+        return self.key[0]
+
+    @property
+    def node_id(self) -> str:
+        """The node it is bound to; "" for a numbered slot."""
+        return self.key[1]
+
+    @property
+    def runs(self) -> bool:
+        """It serves now."""
+        return any(is_ready(task) for task in self.holders)
+
+    @property
+    def is_live(self) -> bool:
+        return any(is_live(task) for task in self.holders)
+
+
+def key_of(task: Task) -> SlotKey:
+    return (task.slot, "" if task.slot else task.node_id)
+
+
+def slots_of(tasks: Iterable[Task]) -> list[Slot]:
+    """Return the slots of one service's tasks, in the order of their keys."""
+    groups: dict[SlotKey, list[Task]] = {}
+    for task in sorted(tasks, key=oldest_first):
+        groups.setdefault(key_of(task), []).append(task)
+    return [
+        Slot(key, tuple(groups[key]), tuple(filter(keeps_slot, groups[key])))
+        for key in sorted(groups)
+    ]
+
+
+def held_slots(tasks: Iterable[Task]) -> dict[SlotKey, Slot]:
+    """Return only the slots that some task keeps."""
+    return {slot.key: slot for slot in slots_of(tasks) if slot.holders}
+
+
+def oldest_first(task: Task) -> tuple[int, int, int, str]:
+    """Sort by the log: a leader's clock may be behind that of the last one, or be set back."""
+    return (task.sequence, task.created_at_ms, task.start_after_ms, task.id)

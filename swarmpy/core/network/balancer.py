@@ -1,0 +1,127 @@
+"""Which tasks stand behind a load balancer that stands apart, and what nodes are told of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from swarmpy.core.allocator.subnets import needs_subnet
+from swarmpy.core.model.labels import labels_of
+from swarmpy.core.model.reach import within_reach
+from swarmpy.core.model.task import counts_for_service, is_running, wants_to_run
+from swarmpy.core.network.endpoints import backends_of, members_of
+from swarmpy.pb.dispatcher_pb2 import (
+    Backend,
+    BalancerOptions,
+    Frontend,
+    ServiceEndpoints,
+    ServiceNetwork,
+    VirtualPort,
+)
+from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task
+from swarmpy.pb.specs_pb2 import CLIENT_ADDRESS_LOCAL_ONLY, BalancedPort, LoadBalancerSpec
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortConfig
+
+
+def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
+    """Say whether a load balancer selects a task, in whatever state. Nothing selects nobody."""
+    labels = labels_of(task.spec)
+    return bool(spec.selector) and all(
+        labels.get(key) == value for key, value in spec.selector.items()
+    )
+
+
+def is_asked(spec: LoadBalancerSpec, task: Task) -> bool:
+    """Say whether a selected task is in a state to get traffic."""
+    return is_running(task) and wants_to_run(task) if spec.unready else counts_for_service(task)
+
+
+def weight_of(spec: LoadBalancerSpec, task: Task) -> int:
+    """Return how many times as many connections as others a selected task gets."""
+    labels = labels_of(task.spec)
+    fits = (one.weight for one in spec.weights if labels.get(one.label) == one.value)
+    return next(fits, 1)
+
+
+def target_of(port: BalancedPort, task: Task) -> int:
+    """Return the port of a task that a load balancer's leads to; 0 when it has none so called."""
+    if not port.target_name:
+        return port.target or port.port
+    named = (one.target for one in task.ports if one.name == port.target_name)
+    return next(named, 0)
+
+
+def balancer_endpoints(
+    row: LoadBalancer,
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    find_network: Callable[[str], Network | None],
+    stack: str = "",
+) -> ServiceEndpoints:
+    """Return what a node needs to know of a load balancer. `tasks` stand behind it; `find_network`
+    takes what a spec calls a network; `stack` is the name of its own.
+    """
+    live = within_reach(tasks, nodes)
+    return ServiceEndpoints(
+        id=row.id,
+        name=row.spec.name,
+        stack=stack,
+        external_name=row.spec.external_name,
+        frontends=[
+            Frontend(port=reached, backends=_backends(port, live, nodes))
+            for port in row.ports
+            for reached in _reached(port)
+        ],
+        networks=_networks(row, find_network),
+        members=members_of(live),
+        balancer=BalancerOptions(
+            by_client=row.spec.affinity_s > 0,
+            only_local=row.spec.client_address == CLIENT_ADDRESS_LOCAL_ONLY,
+            unready=row.spec.unready,
+            weights={task.id: weight_of(row.spec, task) for task in live if row.spec.weights},
+            ports=[
+                VirtualPort(
+                    name=port.name,
+                    protocol=port.protocol,
+                    port=port.port,
+                    targets={task.id: target for task in live if (target := target_of(port, task))},
+                )
+                for port in row.spec.ports
+            ],
+        ),
+    )
+
+
+def _reached(port: BalancedPort) -> Iterator[PortConfig]:
+    """Yield a port as those of a service, called by its own number: every node may have a route
+    to it. At external addresses, that number answers itself.
+    """
+    for published, address in ((port.published, ""), *((port.port, one) for one in port.addresses)):
+        yield PortConfig(
+            name=port.name,
+            protocol=port.protocol,
+            target=port.port,
+            published=published,
+            mode=PUBLISH_MODE_MESH if published else PUBLISH_MODE_ROUTED,
+            address=address,
+        )
+
+
+def _backends(
+    port: BalancedPort, live: Iterable[Task], nodes: Mapping[str, Node]
+) -> Iterator[Backend]:
+    for task in live:
+        yield from backends_of(task, port.protocol, target_of(port, task), nodes)
+
+
+def _networks(
+    row: LoadBalancer, find_network: Callable[[str], Network | None]
+) -> Iterator[ServiceNetwork]:
+    virtual = {one.network_id: one.address for one in row.virtual_addresses}
+    for attachment in row.spec.networks:
+        network = find_network(attachment.network)
+        if network is not None and needs_subnet(network):
+            yield ServiceNetwork(
+                network_id=network.id,
+                virtual_address=virtual.get(network.id, ""),
+                aliases=attachment.aliases,
+            )

@@ -1,0 +1,175 @@
+"""What a node can try of its own traffic, as its containers and clients meet it: names, services'
+own addresses, published ports. Some of each, so that a busy node answers as soon as any.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import islice
+from typing import Final
+
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.query import canonical
+from swarmpy.core.dns.records import AddressRecord
+from swarmpy.core.dns.zone import Book, plain
+from swarmpy.core.model.protocol import TCP, protocol_word
+from swarmpy.core.network.gossip_endpoints import tasks_of
+from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.routing import Endpoint, Listener
+from swarmpy.pb.dispatcher_pb2 import Guard, ServiceEndpoints
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+
+NAMES: Final = "names"
+VIRTUAL: Final = "virtual"
+PUBLISHED: Final = "published"
+NAMES_PORT: Final = 53
+ANY_PORT: Final = 9
+"""Where nobody listens: a task that refuses was reached. Source: RFC 863."""
+NETWORKS_MAX: Final = 8
+CALLS_MAX: Final = 32
+"""To services' own addresses, and as many to published ports."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class End:
+    """A task's end of a network, which a question can be sent from."""
+
+    task_id: str
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """One question: who is asked, and from where."""
+
+    purpose: str
+    host: str
+    port: int
+    end: End | None = None
+    """None: the node itself asks."""
+    about: str = ""
+    """Of names the network, of a service's own address the service."""
+    name: str = ""
+    """That is looked up."""
+    means: frozenset[str] = frozenset()
+    """The addresses behind the name: an answer has one of them."""
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """What a node knows of what it carries."""
+
+    book: Book = field(default_factory=Book)
+    tasks: Sequence[Task] = ()
+    """Its own."""
+    networks: Mapping[str, Network] = field(default_factory=dict)
+    unnamed: Collection[str] = ()
+    """Networks where it cannot answer for names, which it tells anyhow."""
+    published: Mapping[Listener, Sequence[Endpoint]] = field(default_factory=dict)
+    host: str = ""
+    """Where published ports answer."""
+    guards: Collection[Guard] = ()
+    limited_ids: Collection[str] = ()
+    """Services that network policies shut to some: silence says nothing of them."""
+
+    @cached_property
+    def limited_tasks(self) -> set[str]:
+        """Those that need not answer: by a policy, or because they are called before ready."""
+        limited = [
+            one for one in self.book.services if one.id in self.limited_ids or one.balancer.unready
+        ]
+        return set[str]().union(*map(tasks_of, limited))
+
+    @cached_property
+    def limited_addresses(self) -> set[str]:
+        """Those of tasks here that may not speak to everybody."""
+        return {address for one in self.guards if one.limits_egress for address in one.addresses}
+
+
+def trials_of(traffic: Traffic) -> tuple[list[Trial], list[str]]:
+    """Return what to try, and in words how much is left out."""
+    ends = _ends(traffic)
+    few = dict(islice(ends.items(), NETWORKS_MAX))
+    virtual, published = list(_virtual(traffic, few)), list(_published(traffic))
+    left = {
+        "networks": len(ends) - len(few),
+        "services' own addresses": len(virtual) - CALLS_MAX,
+        "published ports": len(published) - CALLS_MAX,
+    }
+    trials = [*_names(traffic, few), *virtual[:CALLS_MAX], *published[:CALLS_MAX]]
+    return trials, [f"{count} more {what}" for what, count in left.items() if count > 0]
+
+
+def _ends(traffic: Traffic) -> dict[str, End]:
+    """Return network id -> an end there, of a task that may speak to everybody if there is one."""
+    found = sorted(
+        (held.network_id, plain(held.address) in traffic.limited_addresses,
+         End(task.id, plain(held.address)))
+        for task in traffic.tasks
+        if task.status.state == TASK_STATE_RUNNING
+        for held in task.addresses
+        if held.network_id in traffic.networks
+    )  # fmt: skip
+    ends = {network_id: end for network_id, _, end in reversed(found)}
+    return dict(sorted(ends.items()))
+
+
+def _names(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
+    """Yield a question for each network."""
+    for network_id, end in ends.items():
+        network = traffic.networks[network_id]
+        if network.subnet and network_id not in traffic.unnamed:
+            name, means = _known_name(traffic.book, network_id, end.address)
+            gateway = gateway_of(network.subnet)
+            yield Trial(NAMES, gateway, NAMES_PORT, end, network.spec.name, name, means)
+
+
+def _known_name(book: Book, network_id: str, address: str) -> tuple[str, frozenset[str]]:
+    """Return the name of a service that has addresses there; of none, the swarm's own domain."""
+    asker = book.asker(network_id, address)
+    for service in book.on(network_id) if asker else ():
+        assert asker is not None
+        name = canonical(book, service, None, "")
+        said = answer(book, asker, name, "A")
+        records = said.records if said else ()
+        if means := {one.address for one in records if isinstance(one, AddressRecord)}:
+            return name, frozenset(means)
+    return book.domain, frozenset()
+
+
+def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
+    """Yield a call to each service that has ready tasks behind an address of its own."""
+    for network_id, end in ends.items():
+        if end.address in traffic.limited_addresses:
+            continue
+        for service in traffic.book.on(network_id):
+            held = {one.network_id: one.virtual_address for one in service.networks}[network_id]
+            tasks = {
+                member.task_id
+                for member in service.members
+                if any(one.network_id == network_id for one in member.addresses)
+            }
+            port = _port_of(service)
+            if held and port and tasks and tasks.isdisjoint(traffic.limited_tasks):
+                yield Trial(VIRTUAL, plain(held), port, end, service.name)
+
+
+def _port_of(service: ServiceEndpoints) -> int:
+    """Return where tasks listen behind a service's address, as far as anybody said; 0: nowhere."""
+    if service.balancer.ports:
+        own = (one for one in service.balancer.ports if one.targets)
+        return next((one.port for one in own if protocol_word(one.protocol) == TCP), 0)
+    ports = (one.port for one in service.frontends)
+    return next((one.target for one in ports if protocol_word(one.protocol) == TCP), ANY_PORT)
+
+
+def _published(traffic: Traffic) -> Iterator[Trial]:
+    """Yield a call to each port of TCP that the node answers on for ready tasks."""
+    for listener, endpoints in sorted(traffic.published.items()):
+        tasks = {one.task_id for one in endpoints}
+        is_everywhere = listener.protocol == TCP and not listener.address
+        if is_everywhere and tasks and tasks.isdisjoint(traffic.limited_tasks):
+            yield Trial(PUBLISHED, traffic.host, listener.port)

@@ -1,0 +1,108 @@
+"""What managers tell nodes of a service: its ports, its networks, and where its ready tasks are."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from swarmpy.core.allocator.subnets import needs_subnet
+from swarmpy.core.model.reach import within_reach
+from swarmpy.core.model.task import counts_for_service
+from swarmpy.pb.dispatcher_pb2 import (
+    Backend,
+    Frontend,
+    ServiceEndpoints,
+    ServiceMember,
+    ServiceNetwork,
+)
+from swarmpy.pb.objects_pb2 import Network, Node, Service, Task
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortConfig, Protocol
+
+
+def service_endpoints(
+    service: Service,
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    find_network: Callable[[str], Network | None] = lambda _reference: None,
+    stack: str = "",
+) -> ServiceEndpoints:
+    """Return what a node needs to know of `service` to answer for it, or to reach it.
+
+    `find_network` takes what a spec calls a network; `stack` is the name of the service's. A task
+    counts while it is ready and is wanted to run; so it leaves the routes in the same
+    commit that asks it to stop.
+    """
+    live = within_reach(filter(counts_for_service, tasks), nodes)
+    frontends = [
+        Frontend(
+            port=port,
+            backends=[
+                backend
+                for task in live
+                for backend in backends_of(task, port.protocol, port.target, nodes)
+            ],
+        )
+        for port in service.ports
+        if _is_reached_everywhere(port)
+    ]
+    return ServiceEndpoints(
+        id=service.id,
+        name=service.spec.name,
+        frontends=frontends,
+        stack=stack,
+        networks=_networks(service, live, find_network),
+        members=members_of(live),
+    )
+
+
+def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
+    """Yield where tasks are reached on networks, of those that are."""
+    for task in live:
+        if task.addresses:
+            yield ServiceMember(
+                task_id=task.id, node_id=task.node_id, name=task.name, addresses=task.addresses
+            )
+
+
+def is_told_everywhere(service: Service) -> bool:
+    """Say whether every node answers for the service, or may have a route to it."""
+    return any(_is_reached_everywhere(port) for port in service.ports)
+
+
+def _is_reached_everywhere(port: PortConfig) -> bool:
+    is_published = port.mode == PUBLISH_MODE_MESH and bool(port.published)
+    return is_published or port.mode == PUBLISH_MODE_ROUTED
+
+
+def _networks(
+    service: Service, live: Iterable[Task], find_network: Callable[[str], Network | None]
+) -> Iterator[ServiceNetwork]:
+    """Yield the networks of the spec, then those that only tasks from before an update are on."""
+    virtual = {one.network_id: one.address for one in service.virtual_addresses}
+    seen: set[str] = set()
+    for attachment in service.spec.task.networks:
+        network = find_network(attachment.network)
+        if network is not None and needs_subnet(network) and network.id not in seen:
+            seen.add(network.id)
+            yield ServiceNetwork(
+                network_id=network.id,
+                virtual_address=virtual.get(network.id, ""),
+                aliases=attachment.aliases,
+            )
+    left = {held.network_id for task in live for held in task.addresses} - seen
+    yield from (ServiceNetwork(network_id=network_id) for network_id in sorted(left))
+
+
+def backends_of(
+    task: Task, protocol: Protocol.ValueType, target: int, nodes: Mapping[str, Node]
+) -> Iterator[Backend]:
+    """Yield where one port of a task answers on its node, if it does."""
+    for binding in task.status.ports:
+        if (binding.protocol, binding.target) == (protocol, target):
+            yield Backend(
+                task_id=task.id,
+                node_id=task.node_id,
+                host=nodes[task.node_id].status.address,
+                port=binding.host_port,
+                address=binding.address,
+                target=target,
+            )

@@ -1,0 +1,76 @@
+"""PROXY protocol: who asks, told ahead of everything else on a connection.
+
+Source: https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt
+"""
+
+from __future__ import annotations
+
+import struct
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final
+
+from swarmpy.core.routes.errors import Malformed
+
+SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"
+_HEAD: Final = struct.Struct(">12sBBH")
+_PORTS: Final = struct.Struct(">HH")
+_VERSION_2: Final = 0x20
+_PROXY: Final = 1
+_TCP4: Final = 0x11
+_TCP6: Final = 0x21
+_TEXT_MAX_BYTES: Final = 107
+"""Of version 1, with its line break."""
+_REST_MAX_BYTES: Final = 4096
+
+
+def told(client: str, client_port: int, port: int) -> bytes:
+    """Return the header of version 2 for a client that reached a port of this node.
+
+    Which address of the node it was is not told: nobody needs it, and it is none of a task's.
+    """
+    address = ip_address(client)
+    family, nowhere = (_TCP4, bytes(4)) if address.version == 4 else (_TCP6, bytes(16))
+    rest = address.packed + nowhere + _PORTS.pack(client_port, port)
+    return _HEAD.pack(SIGNATURE, _VERSION_2 | _PROXY, family, len(rest)) + rest
+
+
+def heard(data: bytes) -> tuple[str, int, int] | None:
+    """Return the client's address and port, and where the header ends; None: more must come.
+
+    The address is empty when the proxy speaks for itself. Raises Malformed.
+    """
+    if data[: len(SIGNATURE)] == SIGNATURE[: len(data)]:
+        return _version_2(data) if len(data) >= _HEAD.size else None
+    if data[:6] != b"PROXY "[: len(data)]:
+        raise Malformed("no PROXY header")
+    end = data.find(b"\r\n")
+    if end < 0:
+        if len(data) >= _TEXT_MAX_BYTES:
+            raise Malformed("the PROXY header does not end")
+        return None
+    words = data[:end].decode("latin-1").split(" ")
+    if words[1] == "UNKNOWN":
+        return "", 0, end + 2
+    try:
+        _, _, client, _, port, _ = words
+        _PORTS.pack(int(port), 0)  # raises for a number that is no port
+        return str(ip_address(client.partition("%")[0])), int(port), end + 2
+    except (ValueError, struct.error):
+        raise Malformed("the PROXY header names no address") from None
+
+
+def _version_2(data: bytes) -> tuple[str, int, int] | None:
+    _, command, family, size = _HEAD.unpack_from(data)
+    end = _HEAD.size + size
+    if command & 0xF0 != _VERSION_2 or size > _REST_MAX_BYTES:
+        raise Malformed("no PROXY header that can be read")
+    if len(data) < end:
+        return None
+    rest = data[_HEAD.size : end]
+    if not command & 0x0F:
+        return "", 0, end
+    if family == _TCP4 and size >= 12:
+        return str(IPv4Address(rest[:4])), _PORTS.unpack_from(rest, 8)[0], end
+    if family == _TCP6 and size >= 36:
+        return str(IPv6Address(rest[:16])), _PORTS.unpack_from(rest, 32)[0], end
+    return "", 0, end

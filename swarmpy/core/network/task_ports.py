@@ -1,0 +1,186 @@
+"""Which node ports lead to tasks, who may connect to them, and through which tunnel.
+
+A task's target ports are bound to ephemeral ports of its node's address. Only other nodes use
+them, for the ingress and the routing mesh. Nodes send that traffic through a tunnel, and close
+the ports to everyone else.
+
+A node announces its end of the tunnels by gossip in two steps: first its address and key, so that
+peers accept its packets, and then that it is ready, so that peers send through the tunnel. A
+member that is not ready (it runs the first release, or cannot create tunnels) keeps using the
+ports directly, and is allowed to by its address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.model.task import counts_for_service, is_ended
+from swarmpy.core.network.overlay import is_encrypted
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortBinding
+
+TUNNEL_ENDS: Final = "task-ports"
+"""Network id of the gossip endpoints that announce a node's end of the tunnels."""
+UNREADY_PORTS: Final = "unready-ports"
+"""Network id of the gossip endpoints that list the ports of tasks that are not ready."""
+
+
+class NodePort(NamedTuple):
+    """A port of a node's advertised address."""
+
+    host: str
+    protocol: str
+    port: int
+
+
+class LocalPort(NamedTuple):
+    """A port of this node that leads to one of its tasks."""
+
+    protocol: str
+    port: int
+    is_private: bool
+    """It is an ephemeral port that is not published."""
+    is_encrypted: bool
+    target: int
+    addresses: tuple[str, ...]
+    """The container's own addresses, where it listens on `target`."""
+
+
+class Peer(NamedTuple):
+    """Another node's end of the tunnels."""
+
+    host: str
+    data_address: str
+    key: bytes
+    is_ready: bool
+
+
+@dataclass(frozen=True, slots=True)
+class TaskPorts:
+    """The desired state of one node."""
+
+    local: frozenset[LocalPort] = frozenset()
+    remote: Mapping[NodePort, bool] = field(default_factory=dict)
+    """Ports of other nodes, and whether traffic to each must be encrypted."""
+    peers: frozenset[Peer] = frozenset()
+    preshared: Mapping[bytes, bytes] = field(default_factory=dict, repr=False)
+    """As in `OverlayNetwork`."""
+    direct: frozenset[str] = frozenset()
+    """Addresses of the nodes that may connect without a tunnel."""
+    has_tunnels: bool = False
+
+
+def any_encrypted(networks: Iterable[Network | None]) -> bool:
+    """Return whether any of these networks is encrypted. An unknown one (None) counts as such."""
+    return any(network is None or is_encrypted(network.spec) for network in networks)
+
+
+def local_ports(tasks: Iterable[Task], networks: Mapping[str, Network]) -> Iterator[LocalPort]:
+    """Yield the ports of this node's tasks."""
+    for task in tasks:
+        for binding in () if is_ended(task) else task.status.ports:
+            held = {one.address.partition("/")[0] for one in task.addresses} | {binding.address}
+            yield LocalPort(
+                protocol_word(binding.protocol),
+                binding.host_port,
+                _is_private(task, binding),
+                any_encrypted(networks.get(one.network_id) for one in task.addresses),
+                binding.target,
+                tuple(sorted(held - {""})),
+            )
+
+
+def _is_private(task: Task, binding: PortBinding) -> bool:
+    """A task without an address of its own listens on the node itself, at a port it chose."""
+    return bool(binding.address) and not any(
+        port.mode == PUBLISH_MODE_HOST
+        and (port.protocol, port.target) == (binding.protocol, binding.target)
+        and port.published in {0, binding.host_port}
+        for port in task.ports
+    )
+
+
+def backend_ports(_id: str, service: ServiceEndpoints, node_id: str) -> Mapping[NodePort, bool]:
+    """Return the ports of a service's tasks on other nodes, as in `TaskPorts.remote`."""
+    return {
+        NodePort(backend.host, protocol_word(frontend.port.protocol), backend.port): (
+            not service.plaintext
+        )
+        for frontend in service.frontends
+        for backend in frontend.backends
+        if backend.node_id != node_id
+    }
+
+
+def merged(parts: Iterable[Mapping[NodePort, bool]]) -> dict[NodePort, bool]:
+    """Return the ports of all parts. A port is encrypted if any part requires that."""
+    ports: dict[NodePort, bool] = {}
+    for part in parts:
+        for port, must_encrypt in part.items():
+            ports[port] = must_encrypt or ports.get(port, False)
+    return ports
+
+
+def announcement(node_id: str, data_address: str, key: bytes, *, is_ready: bool) -> GossipEndpoint:
+    """Return the gossip endpoint with which a node announces its end of the tunnels."""
+    return GossipEndpoint(
+        network_id=TUNNEL_ENDS,
+        task_id=node_id,
+        vxlan_address=data_address,
+        tunnel_key=key,
+        health=GOSSIP_HEALTH_HEALTHY if is_ready else GOSSIP_HEALTH_STARTING,
+    )
+
+
+def unready_endpoints(tasks: Iterable[Task]) -> Iterator[GossipEndpoint]:
+    """Yield the ports that no service lists as backends. Port forwarding still needs them."""
+    for task in tasks:
+        if task.status.ports and not is_ended(task) and not counts_for_service(task):
+            yield GossipEndpoint(
+                network_id=UNREADY_PORTS,
+                task_id=task.id,
+                ports=task.status.ports,
+                health=GOSSIP_HEALTH_STARTING,
+            )
+
+
+def unready_ports(
+    endpoints: Iterable[GossipEndpoint], hosts: Mapping[str, str]
+) -> dict[NodePort, bool]:
+    """Return the ports in these endpoints, all encrypted. `hosts` are addresses by node id."""
+    return {
+        NodePort(hosts[one.owner_id], protocol_word(binding.protocol), binding.host_port): True
+        for one in endpoints
+        if one.owner_id in hosts
+        for binding in one.ports
+    }
+
+
+def next_peers(
+    known: Mapping[str, Peer],
+    hosts: Mapping[str, str],
+    endpoints: Mapping[tuple[str, str], GossipEndpoint],
+    dead: Collection[str],
+) -> dict[str, Peer]:
+    """Return the peers among the members in `hosts`, by node id.
+
+    Tunnels outlive the daemon, so a peer stays ready while its daemon is down or restarting. A
+    live member replaces a dead one with the same address.
+    """
+    in_use = {host for node_id, host in hosts.items() if node_id not in dead}
+    peers: dict[str, Peer] = {}
+    for node_id, host in hosts.items():
+        if node_id in dead and host in in_use:
+            continue
+        before, heard = known.get(node_id), endpoints.get((TUNNEL_ENDS, node_id))
+        if heard is not None:
+            is_ready = heard.health == GOSSIP_HEALTH_HEALTHY or bool(before and before.is_ready)
+            peers[node_id] = Peer(host, heard.vxlan_address, heard.tunnel_key, is_ready)
+        elif before is not None:
+            peers[node_id] = before
+    return peers

@@ -1,0 +1,77 @@
+"""How many tasks of a service may be away at once for the sake of nodes.
+
+A node that is drained or maintained gives its tasks away as fast as their services allow,
+and so does one whose tasks are balanced anew. What is away already, for whatever reason,
+uses the budget up; a slot that serves nobody may move for nothing. Where updates let no task be
+missing, so do nodes: as many tasks may be doubled as in an update.
+
+Source: Kubernetes, PodDisruptionBudget v1.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from swarmpy.core.model.service import is_job
+from swarmpy.core.model.slots import Slot
+from swarmpy.core.model.task import counts_for_service
+from swarmpy.core.update.batch import batch_size
+from swarmpy.core.update.strategies import budgets, has_budgets, resolved
+from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
+
+
+def serves(slot: Slot) -> bool:
+    """Say whether a slot has a task that serves."""
+    return any(counts_for_service(task) for task in slot.holders)
+
+
+@dataclass(slots=True)
+class Left:
+    """What is left of a service's budgets: whoever takes from them may go on."""
+
+    surges: bool
+    """A task goes on until the one in its place is ready."""
+    doubles: int
+    """So many more slots may get a second task."""
+    stops: int
+    """So many more may stop serving: one at a time also where none should and one has to."""
+
+    @classmethod
+    def of(cls, service: Service, slots: Collection[Slot]) -> Left:
+        surge, most = _budgets(service, len(slots))
+        doubled = sum(len(slot.holders) > 1 for slot in slots)
+        missing = sum(not serves(slot) for slot in slots)
+        stops = max(0, (most or min(1, surge)) - missing)
+        return cls(surge > 0 and not most, max(0, surge - doubled), stops)
+
+    def take_double(self) -> bool:
+        self.doubles -= 1
+        return self.doubles >= 0
+
+    def take_stop(self) -> bool:
+        self.stops -= 1
+        return self.stops >= 0
+
+
+def allowance(service: Service, slots: Collection[Slot]) -> int:
+    """Return how many more of a service's slots may stop serving now."""
+    return Left.of(service, slots).stops
+
+
+def _budgets(service: Service, size: int) -> tuple[int, int]:
+    """Return how many slots may have a second task, and how many none that serves."""
+    if is_job(service):
+        return 0, size
+    budget = service.spec.disruption
+    if budget.HasField("max_unavailable"):
+        return 0, resolved(budget.max_unavailable, size, rounds_up=False)
+    if budget.HasField("min_available"):
+        return 0, size - resolved(budget.min_available, size, rounds_up=True)
+    update = service.spec.update
+    if has_budgets(update):
+        return budgets(update, size)
+    if update.order == UPDATE_ORDER_START_FIRST:
+        return batch_size(update), 0
+    return 0, batch_size(update)

@@ -1,0 +1,31 @@
+"""Opens and closes a node's maintenance window, in which it is drained."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.core.model.actions import Decision, SetMaintenance
+from swarmpy.core.model.events import Tell, of_node
+from swarmpy.core.model.local_data import what_stays
+from swarmpy.pb.objects_pb2 import Node, Task, Volume
+
+
+def reconcile(
+    node: Node, now_ms: int, volumes: Iterable[Volume] = (), tasks: Iterable[Task] = ()
+) -> Decision:
+    """Return whether the node's window opens or closes now, and when to look again. `volumes` and
+    `tasks` are the node's.
+    """
+    window = node.spec.maintenance
+    is_open = window.starts_at_ms <= now_ms < window.ends_at_ms
+    next_ms = next((at for at in (window.starts_at_ms, window.ends_at_ms) if now_ms < at), None)
+    if is_open == node.in_maintenance:
+        return Decision(look_again_ms=next_ms)
+    told = (_event(node, is_open), *(what_stays(node, volumes, tasks) if is_open else ()))
+    return Decision((SetMaintenance(node.id, is_open), *told), next_ms)
+
+
+def _event(node: Node, is_open: bool) -> Tell:
+    if is_open:
+        return of_node(node, "MaintenanceBegan", "gives its tasks away: its maintenance began")
+    return of_node(node, "MaintenanceEnded", "takes tasks again: its maintenance is over")

@@ -1,0 +1,139 @@
+"""Makes tasks: from what a service asks for now, or in the place of another task.
+
+A task's id, sequence and times stay empty here: they are filled in where it is stored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from swarmpy.core.allocator.ports import is_allocated
+from swarmpy.core.container.images import digests_for, runs_pinned_digests
+from swarmpy.core.model.ordinals import give_name
+from swarmpy.core.model.service import REPLICATED_JOB, is_bare, is_stateful, mode_of
+from swarmpy.core.model.volumes import mounted
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.types_pb2 import (
+    PUBLISH_MODE_HOST,
+    TASK_STATE_NEW,
+    TASK_STATE_PENDING,
+    TASK_STATE_RUNNING,
+    PortConfig,
+    TaskState,
+)
+
+COMPLETION_INDEX = "JOB_COMPLETION_INDEX"
+"""Tells a task of a job which of its completions it is, from 0 on.  Source: Kubernetes, Job."""
+
+
+def new_task(
+    service: Service,
+    *,
+    slot: int = 0,
+    node_id: str = "",
+    start_after_ms: int = 0,
+    stop_first: bool = False,
+) -> Task:
+    """Return a task as `service` asks for it now, for a slot's number or for a node.
+
+    It is not to start before `start_after_ms`; with `stop_first` that is only the limit of
+    its wait for the tasks before it in its slot.
+    """
+    assert bool(slot) != bool(node_id), "a task fills a numbered slot or a node's"
+    task = Task(
+        spec=service.spec.task,
+        service_id=service.id,
+        service_name=service.spec.name,
+        slot=slot,
+        node_id=node_id,
+        desired_state=TASK_STATE_RUNNING,
+        spec_version=service.spec_version,
+        ports=service.ports,
+        start_after_ms=start_after_ms,
+        stop_first=stop_first,
+        drain_s=service.spec.endpoint.drain_s,
+        job_iteration=service.job_iteration,
+        image_digests=digests_for(service),
+        pod_security=service.pod_security,
+    )
+    task.status.state = _first_state(task)
+    if mode_of(service) == REPLICATED_JOB:
+        task.environment[COMPLETION_INDEX] = str(slot - 1)
+    if is_stateful(service):
+        give_name(task, service)
+    if is_bare(service):
+        task.name = service.spec.name
+    return task
+
+
+def new_tasks(service: Service, slots: Iterable[int]) -> Iterator[Task]:
+    """Yield a task for each slot of a replicated service: they differ in its number alone."""
+    first: Task | None = None
+    for slot in slots:
+        if first is None:
+            first = new_task(service, slot=slot)
+        task = Task()
+        task.CopyFrom(first)
+        task.slot = slot
+        yield task
+
+
+def successor(task: Task, *, start_after_ms: int = 0) -> Task:
+    """Return a task that does the same as `task` in its slot, whatever its service has become.
+
+    Only a rollout moves a slot to another spec.
+    """
+    following = Task(
+        spec=task.spec,
+        service_id=task.service_id,
+        service_name=task.service_name,
+        slot=task.slot,
+        node_id="" if task.slot else task.node_id,
+        desired_state=TASK_STATE_RUNNING,
+        spec_version=task.spec_version,
+        ports=task.ports,
+        start_after_ms=start_after_ms,
+        drain_s=task.drain_s,
+        job_iteration=task.job_iteration,
+        environment=task.environment,
+        name=task.name,
+        hostname=task.hostname,
+        image_digests=task.image_digests,
+        pod_security=task.pod_security,
+    )
+    following.status.state = _first_state(following)
+    return following
+
+
+def _first_state(task: Task) -> TaskState.ValueType:
+    """A task knows its ports from the start: without networks and volumes it needs only a node."""
+    needs_more = bool(task.spec.networks) or any(mounted(task.spec))
+    return TASK_STATE_NEW if needs_more else TASK_STATE_PENDING
+
+
+def may_make_tasks(service: Service) -> bool:
+    """Say whether a new task would know its ports."""
+    return not service.removing and (not service.spec.endpoint.ports or is_allocated(service))
+
+
+def is_current(service: Service, task: Task) -> bool:
+    """Say whether `task` is what a new task of `service` would be.
+
+    What counts is what it runs, not when it was made: after a rollback the tasks that were
+    never updated are right as they are.
+    """
+    if task.spec_version != service.spec_version and not (
+        task.spec == service.spec.task and runs_pinned_digests(service, task)
+    ):
+        return False
+    return _bound(task.ports) == _bound(service.ports)
+
+
+def _bound(ports: Iterable[PortConfig]) -> set[tuple[int, int, int, str]]:
+    """Return what of the ports a running container cannot change."""
+    return {
+        (port.protocol, port.target, port.published, port.address)
+        if port.mode == PUBLISH_MODE_HOST
+        else (port.protocol, port.target, 0, "")
+        for port in ports
+    }

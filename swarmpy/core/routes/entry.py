@@ -1,0 +1,131 @@
+"""What a router is told of one route: what it asks for, and the tasks behind it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmpy.core.routes.order import Rank, places
+from swarmpy.pb.dispatcher_pb2 import Backend, ServiceEndpoints
+from swarmpy.pb.http_pb2 import HttpRoute, PoolShare, RouteBackend, Upstream, UpstreamPool
+from swarmpy.pb.objects_pb2 import Route
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A route as it stands in the table, at one of the places where it is tried."""
+
+    rank: Rank
+    route: HttpRoute
+    to_tls: HttpRoute | None
+    """Sends plain requests to what answers https alone. It comes after all other routes: whoever
+    wants the plain requests has them."""
+    pools: Sequence[tuple[str, UpstreamPool]]
+    """With their ids."""
+
+    def ranked(self) -> Iterator[tuple[tuple[bool, Rank], HttpRoute]]:
+        """Yield both routes, each with what the table is sorted by."""
+        yield (False, self.rank), self.route
+        if self.to_tls is not None:
+            yield (True, self.rank), self.to_tls
+
+
+def entries_of(
+    row: Route, services: Mapping[str, ServiceEndpoints], node_id: str
+) -> Iterator[Entry]:
+    """Yield the entries of a route.
+
+    A share of the requests whose tasks are all gone is the others': only a route without any
+    task at all leads nowhere.
+    """
+    found = [*_pools(row, services, node_id)]
+    mirrors = [
+        (_pool(row, one, services[one.service], node_id), one.mirror_percent)
+        for one in row.spec.backends
+        if one.mirror_percent and one.service in services
+    ]
+    pools = tuple([(pool.id, pool) for pool, _ in found + mirrors])
+    shares = [PoolShare(pool_id=pool.id, weight=weight) for pool, weight in found]
+    for rank, matches in places(row).items():
+        route = HttpRoute(
+            id=row.id,
+            name=row.spec.name,
+            matches=matches,
+            filters=row.spec.filters,
+            shares=shares,
+            mirrors=[PoolShare(pool_id=pool.id, weight=percent) for pool, percent in mirrors],
+            redirect_to_tls=row.spec.tls.redirect,
+            hsts_s=row.spec.tls.hsts_s,
+        )
+        yield Entry(rank, route, _to_tls(route), pools)
+
+
+def _to_tls(route: HttpRoute) -> HttpRoute | None:
+    secure = [match for match in route.matches if match.scheme == "https"]
+    if not secure:
+        return None
+    to_tls = HttpRoute(id=route.id, name=route.name, matches=secure, redirect_to_tls=True)
+    for match in to_tls.matches:
+        match.scheme = "http"
+    return to_tls
+
+
+def _pools(
+    route: Route, services: Mapping[str, ServiceEndpoints], node_id: str
+) -> Iterator[tuple[UpstreamPool, int]]:
+    """Yield who answers for a route, and each one's weight."""
+    found = [
+        (_pool(route, backend, services[backend.service], node_id), weight)
+        for backend, weight in weighted(route.spec.backends)
+        if backend.service in services
+    ]
+    manned = [one for one in found if one[0].upstreams]
+    yield from manned or found
+
+
+def weighted(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]:
+    """Return the backends that answer; without any weight all get the same share."""
+    if not any(one.weight for one in backends):
+        return [(one, 1) for one in backends if not one.mirror_percent]
+    return [(one, one.weight) for one in backends if one.weight]
+
+
+def _pool(
+    route: Route, backend: RouteBackend, told: ServiceEndpoints, node_id: str
+) -> UpstreamPool:
+    """Return the tasks behind one port. Routes that ask for nothing special share them, and what
+    routers learn of them.
+    """
+    port = backend.port_name or str(backend.port)
+    pool_id = f"{told.id}:{port}"
+    is_special = route.spec.HasField("policy")
+    if is_special:
+        pool_id += f"@{route.id}"
+    return UpstreamPool(
+        id=pool_id,
+        name=f"{told.name}:{port}",
+        policy=route.spec.policy if is_special else None,
+        upstreams=_upstreams(told, backend, node_id),
+    )
+
+
+def _upstreams(told: ServiceEndpoints, wanted: RouteBackend, node_id: str) -> Iterator[Upstream]:
+    seen: set[str] = set()
+    for frontend in told.frontends:
+        port = frontend.port
+        if port.name != wanted.port_name if wanted.port_name else port.target != wanted.port:
+            continue
+        for backend in frontend.backends:
+            upstream = _upstream(backend, node_id)
+            if upstream.id not in seen:
+                seen.add(upstream.id)
+                yield upstream
+
+
+def _upstream(backend: Backend, node_id: str) -> Upstream:
+    """A task of this node is reached at its own address, where it has one."""
+    host, port = backend.host, backend.port
+    if node_id and backend.node_id == node_id and backend.address:
+        host, port = backend.address, backend.target
+    upstream_id = f"{backend.task_id}:{backend.port}"
+    return Upstream(id=upstream_id, task_id=backend.task_id, host=host, port=port)

@@ -1,0 +1,112 @@
+"""Says which route a request would take, and why no other: as the routers decide it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from urllib.parse import urlsplit
+
+from swarmpy.core.routes.matcher import Matcher
+from swarmpy.core.routes.rule import Rule, rules_of
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.core.routes.url import host_of, path_of
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.control_pb2 import ExplainUrlRequest, UrlExplanation
+from swarmpy.pb.http_pb2 import HttpMatch, HttpRoute, ServerCertificate
+
+NOBODY = "0.0.0.0"  # noqa: S104  an address that no client has
+PATHS_SHOWN = 5
+
+
+def explain_url(request: ExplainUrlRequest, table: IngressTable) -> UrlExplanation:
+    """Return what becomes of a request under this table. Raises InvalidInput: it has no host."""
+    url = urlsplit(request.url if "://" in request.url else f"http://{request.url}")
+    if url.scheme not in {"http", "https"} or not url.hostname:
+        raise InvalidInput(
+            f"{request.url!r} is no URL, expected one like https://shop.example/cart",
+            remedy="write at least a host",
+        )
+    host, path = host_of(url.hostname.encode()), path_of((url.path or "/").encode())
+    headers = "\r\n".join(f"{name}: {value}" for name, value in request.headers.items())
+    method, client = (request.method or "GET").encode(), request.client or NOBODY
+    routes = list(_wanting(table, url.scheme, (host, path, method, headers.encode(), client)))
+    explanation = UrlExplanation(routes=routes)
+    if url.scheme == "https":
+        explanation.certificate = _shown(table.certificates, host.decode())
+    if not routes:
+        explanation.summary = _why_none(table, host, url.scheme)
+        return explanation
+    pool_ids = dict.fromkeys(share.pool_id for share in routes[0].shares)
+    explanation.pools.extend(table.pools[pool_id] for pool_id in pool_ids)
+    explanation.summary = _fate(routes[0], explanation, url.scheme)
+    return explanation
+
+
+def _wanting(
+    table: IngressTable, scheme: str, asked: tuple[bytes, bytes, bytes, bytes, str]
+) -> Iterator[HttpRoute]:
+    """Yield every route that wants the request, in order, with the match because of which.
+
+    `asked` is what a matcher is asked.
+    """
+    for route in table.routes:
+        for match in route.matches:
+            one = HttpRoute()
+            one.CopyFrom(route)
+            del one.matches[:]
+            one.matches.append(match)
+            if Matcher([rules_of(one)], scheme).find(*asked) is not None:
+                yield one
+                break
+
+
+def _fate(route: HttpRoute, explanation: UrlExplanation, scheme: str) -> str:
+    why = f"route {route.name} takes it, because of {in_words(route.matches[0])}"
+    if route.redirect_to_tls and scheme == "http":
+        return f"{why}, and sends the client to https"
+    count = sum(len(pool.upstreams) for pool in explanation.pools)
+    if any(one.HasField("redirect") for one in route.filters) and not count:
+        return f"{why}, and sends the client elsewhere"
+    if not count:
+        return f"{why}, and answers 503: no task is ready behind it"
+    return f"{why}; {count} task{'s' * (count != 1)} may answer"
+
+
+def _why_none(table: IngressTable, host: bytes, scheme: str) -> str:
+    """Name the nearest miss: what the routes of this host want instead."""
+    name = host.decode()
+    if not Matcher(map(rules_of, table.routes), scheme).knows(host):
+        status = "421" if scheme == "https" else "404"
+        return f"no route names {name}: the answer is {status}"
+    wants = dict.fromkeys(
+        in_words(match)
+        for route in table.routes
+        for match in route.matches
+        if Matcher([[Rule(HttpMatch(hosts=match.hosts))]]).knows(host)
+    )
+    shown = "; ".join(list(wants)[:PATHS_SHOWN])
+    return f"the answer is 404: routes of {name} want {shown}"
+
+
+def in_words(match: HttpMatch) -> str:
+    """Return what a match asks for, for people."""
+    kinds = {0: "", 1: " exactly", 2: " as text", 3: " as a pattern"}
+    words = [" or ".join(match.hosts) or "any host"]
+    if match.scheme:
+        words.append(f"by {match.scheme}")
+    if match.path:
+        words.append(f"path {match.path}{kinds[match.path_match]}")
+    if match.methods:
+        words.append("method " + " or ".join(match.methods))
+    words.extend(f"header {header.name}: {header.value}" for header in match.headers)
+    if match.clients:
+        words.append("client in " + " or ".join(match.clients))
+    return ", ".join(words)
+
+
+def _shown(certificates: Sequence[ServerCertificate], host: str) -> str:
+    """Return for which hosts the certificate is that a client would see; "" for none."""
+    for wanted in (host, f"*.{host.partition('.')[2]}"):
+        for one in certificates:
+            if wanted in one.hosts and not one.tls_alpn_token:
+                return ", ".join(one.hosts)
+    return ", ".join(certificates[0].hosts) if certificates else ""

@@ -1,0 +1,179 @@
+"""What a route does to its requests, in order: each filter changes them, or answers them."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from swarmpy.core.routes.filter import Filter, Reply
+from swarmpy.core.routes.lines import without
+from swarmpy.core.routes.passwords import PasswordFilter
+from swarmpy.core.routes.pattern import Pattern
+from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.routes.rate_limit import RateLimit
+from swarmpy.core.routes.request import Request
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.http_pb2 import HeaderChange, HttpFilter, Redirect
+from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
+
+
+class PrefixFilter(Filter):
+    """Takes text off the beginning of the path, then puts other text there."""
+
+    __slots__ = ("_gone", "_new")
+
+    def __init__(self, gone: str | None, new: str) -> None:
+        """`gone`: None is whatever the route asked for."""
+        self._gone = None if gone is None else gone.encode()
+        self._new = new.rstrip("/").encode()
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        gone = (request.matched if self._gone is None else self._gone).rstrip(b"/")
+        if request.path.startswith(gone):
+            request.prefix += gone
+            rest = request.path[len(gone) :]
+            request.path = self._new + (rest if rest[:1] == b"/" else b"/" + rest)
+        return None
+
+
+class RedirectFilter(Filter):
+    """Sends the client to another URL."""
+
+    __slots__ = ("_is_permanent", "_pattern", "_port", "_replacement", "_scheme")
+
+    def __init__(self, spec: Redirect) -> None:
+        self._scheme = spec.scheme.encode()
+        self._port = b":%d" % spec.port if spec.port else b""
+        self._pattern = Pattern(spec.regex) if spec.regex else None
+        self._replacement = _references(
+            spec.replacement, self._pattern.groups if self._pattern else 0
+        )
+        self._is_permanent = spec.permanent
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        if self._pattern is not None:
+            url = self._pattern.replaced(request.url, self._replacement)
+            if url is None or url == request.url:
+                return None
+        else:
+            url = request.url
+            if url.startswith(self._scheme + b":"):
+                return None
+            url = self._scheme + b"://" + request.headers.hop.host + self._port
+            url += request.path + request.query
+        return Reply(self._status(request.method), b"Location: " + url + b"\r\n")
+
+    def _status(self, method: bytes) -> int:
+        """Return one that lets the client repeat what it sent."""
+        if method in {b"GET", b"HEAD"}:
+            return 301 if self._is_permanent else 302
+        return 308 if self._is_permanent else 307
+
+
+class HeaderFilter(Filter):
+    """Sets and removes headers on both ways."""
+
+    __slots__ = ("_answer_gone", "_answer_lines", "_gone", "_lines")
+
+    def __init__(self, spec: HeaderChange) -> None:
+        self._gone = _names(spec.request)
+        self._lines = _lines(spec.request)
+        self._answer_gone = _names(spec.response)
+        self._answer_lines = _lines(spec.response)
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        if self._gone:
+            kept = without(request.lines, self._gone)
+            request.lines = kept + b"\r\n" + self._lines[:-2] if self._lines else kept
+        request.answer_without |= self._answer_gone
+        request.answer_lines += self._answer_lines
+        return None
+
+
+class RateFilter(Filter):
+    """Lets each client ask so often, and no more."""
+
+    __slots__ = ("_limit",)
+
+    def __init__(self, spec: RateLimitSpec) -> None:
+        self._limit = RateLimit(spec.average / (spec.period_s or 1.0), spec.burst)
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        wait_s = self._limit.wait_s(request.forwarded.client, now)
+        return Reply(429, b"Retry-After: %d\r\n" % math.ceil(wait_s)) if wait_s else None
+
+
+class ClientFilter(Filter):
+    """Lets in clients from some addresses only."""
+
+    __slots__ = ("_ranges",)
+
+    def __init__(self, ranges: Iterable[str]) -> None:
+        self._ranges = Ranges(ranges)
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        return None if self._ranges.hold(request.forwarded.client) else Reply(403)
+
+
+class TextFilter(Filter):
+    """Answers everybody the same."""
+
+    __slots__ = ("_text",)
+
+    def __init__(self, text: str) -> None:
+        self._text = text.encode()
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        return Reply(200, text=self._text)
+
+
+def filter_of(spec: HttpFilter) -> Filter:
+    """Return what a spec describes. Raises InvalidInput."""
+    which = spec.WhichOneof("filter")
+    if which is None:
+        raise InvalidInput("a filter says nothing", remedy="say what it does, or remove it")
+    return _FILTERS[which](spec)
+
+
+def _names(changes: Mapping[str, str]) -> frozenset[bytes]:
+    return frozenset(name.lower().encode() for name in changes)
+
+
+def _lines(changes: Mapping[str, str]) -> bytes:
+    """Return lines for what is set; each ends in CR LF."""
+    lines = []
+    for name, value in sorted(changes.items()):
+        line = f"{name}: {value}"
+        if not line.isprintable():
+            raise InvalidInput(
+                f"the header {line!r} cannot be sent, expected text in one line",
+                remedy="remove what cannot be printed",
+            )
+        if value:
+            lines.append(line.encode() + b"\r\n")
+    return b"".join(lines)
+
+
+def _references(replacement: str, groups: int) -> bytes:
+    """Return $1 and ${1} as RE2 writes them. A group that is not there is empty, as in Go."""
+
+    def written(found: re.Match[str]) -> str:
+        number = int(found[1] or found[2])
+        return rf"\g<{number}>" if number <= groups else ""
+
+    text = replacement.replace("\\", r"\\")
+    return re.sub(r"\$(?:(\d)|\{(\d)\})", written, text).encode()
+
+
+_FILTERS: Final[Mapping[str, Callable[[HttpFilter], Filter]]] = {
+    "strip_prefix": lambda spec: PrefixFilter(spec.strip_prefix, ""),
+    "add_prefix": lambda spec: PrefixFilter("", spec.add_prefix),
+    "replace_prefix": lambda spec: PrefixFilter(None, spec.replace_prefix),
+    "redirect": lambda spec: RedirectFilter(spec.redirect),
+    "headers": lambda spec: HeaderFilter(spec.headers),
+    "basic_auth": lambda spec: PasswordFilter(spec.basic_auth),
+    "rate_limit": lambda spec: RateFilter(spec.rate_limit),
+    "ip_allow_list": lambda spec: ClientFilter(spec.ip_allow_list.ranges),
+}

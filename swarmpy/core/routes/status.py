@@ -1,0 +1,80 @@
+"""What keeps requests from the services that a route promises them, in words."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import TypeAlias
+
+from swarmpy.core.routes.entry import weighted
+from swarmpy.core.routes.order import in_order
+from swarmpy.pb.http_pb2 import HttpMatch
+from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST
+
+Ports: TypeAlias = Callable[[str], Collection[int | str] | None]
+"""Returns the ports that routes reach of a service or load balancer, by number and by name; None
+when there is none of that name."""
+
+
+def ports_of(row: Service | LoadBalancer) -> Collection[int | str]:
+    """Return the ports that routes can lead to."""
+    if isinstance(row, LoadBalancer):
+        return {known for port in row.spec.ports for known in (port.port, port.name)}
+    return {
+        known
+        for port in row.spec.endpoint.ports
+        if port.mode != PUBLISH_MODE_HOST
+        for known in (port.target, port.name)
+    }
+
+
+def asked_of(route: Route) -> set[str]:
+    """Return the hosts and paths that a route wants: who wants none of them takes nothing of it."""
+    return {
+        host.lower() + match.path
+        for match in route.spec.matches or [HttpMatch()]
+        for host in match.hosts or [""]
+    }
+
+
+def troubles(route: Route, rivals: Iterable[Route], ports: Ports) -> list[str]:
+    """Return a sentence for each thing that is wrong; `rivals` are the routes, itself included,
+    of which `asked_of` returns any of the same.
+    """
+    return [*_missing(route, ports), *_taken(route, rivals)]
+
+
+def _missing(route: Route, ports: Ports) -> Iterator[str]:
+    redirects = any(one.HasField("redirect") for one in route.spec.filters)
+    if not weighted(route.spec.backends) and not redirects:
+        yield "leads to no service: every answer is 503"
+    for backend in route.spec.backends:
+        there = ports(backend.service)
+        port = backend.port or backend.port_name
+        if there is None:
+            yield f"leads to {backend.service}, which does not exist"
+        elif port not in there:
+            yield (
+                f"leads to port {port} of {backend.service}, which it does not open to routes: "
+                f"give it the port, with mode routed if it is not to be published"
+            )
+
+
+def _taken(route: Route, routes: Iterable[Route]) -> Iterator[str]:
+    """Yield what this route asks for, and another gets."""
+    first: dict[tuple[str, bytes], Route] = {}
+    for one, matches in in_order(routes):
+        for match in matches:
+            for host in match.hosts or [""]:
+                name = host.lower()
+                winner = first.setdefault((name, _without_hosts(match)), one)
+                if one.id == route.id and winner.id != route.id:
+                    where = (name or "any host") + match.path
+                    yield f"gets no requests for {where}: route {winner.spec.name} does"
+
+
+def _without_hosts(match: HttpMatch) -> bytes:
+    rest = HttpMatch()
+    rest.CopyFrom(match)
+    rest.ClearField("hosts")
+    return rest.SerializeToString(deterministic=True)

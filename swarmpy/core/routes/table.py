@@ -1,0 +1,137 @@
+"""What a node's ingress router is told: its routes in order, and the tasks behind them."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from swarmpy.core.model.diff import changed_keys
+from swarmpy.core.routes.entry import Entry, entries_of
+from swarmpy.core.routes.order import Rank
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.http_pb2 import (
+    PATH_MATCH_EXACT,
+    HttpMatch,
+    HttpRoute,
+    ServerCertificate,
+    UpstreamPool,
+)
+from swarmpy.pb.objects_pb2 import Route
+
+
+@dataclass(frozen=True, slots=True)
+class IngressTable:
+    """All that one node's ingress router knows."""
+
+    version: int = 0
+    """Counts up with each change."""
+    routes: Sequence[HttpRoute] = ()
+    """The first that matches wins."""
+    pools: Mapping[str, UpstreamPool] = field(default_factory=dict)
+    """By id."""
+    certificates: Sequence[ServerCertificate] = ()
+    """The first is shown to who names no host."""
+
+
+class Tables:
+    """One table after the other of one node. What has not changed is in both of them, so that a
+    change costs little among many routes.
+    """
+
+    def __init__(self, node_id: str = "") -> None:
+        self._node_id = node_id
+        self._rows: Mapping[str, Route] = {}
+        self._services: Mapping[str, ServiceEndpoints] = {}
+        self._led: defaultdict[str, set[str]] = defaultdict(set)
+        """Name of a service, there or not -> ids of the routes that lead to it."""
+        self._entries: dict[str, list[Entry]] = {}
+        """By the id of their route."""
+        self._routes: list[HttpRoute] = []
+        self._ranks: list[tuple[bool, Rank]] = []
+        """Of these, rising."""
+        self._pools: dict[str, UpstreamPool] = {}
+        self._users: Counter[str] = Counter()
+        """How many entries have each of these."""
+        self._table = IngressTable()
+
+    def next(
+        self,
+        rows: Mapping[str, Route],
+        told: Collection[ServiceEndpoints],
+        certificates: Iterable[ServerCertificate] = (),
+    ) -> IngressTable:
+        """Return the table that says this: the one before, unless something has changed. `rows`
+        are the routes by id.
+        """
+        self._follow(dict(rows), _by_name(told))
+        ordered = sorted(certificates, key=lambda one: one.id)
+        table = IngressTable(
+            self._table.version,
+            [_proof(one) for one in ordered if one.http_proof] + self._routes,
+            self._pools.copy(),
+            [one for one in ordered if not one.http_proof],
+        )
+        if table != self._table:
+            self._table = replace(table, version=table.version + 1)
+        return self._table
+
+    def _follow(self, rows: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]) -> None:
+        """Make the entries anew of those routes that differ, or whose services do."""
+        due = set(changed_keys(self._rows, rows))
+        for name in changed_keys(self._services, services):
+            due |= self._led.pop(name, set())
+        for row_id in due:
+            for entry in self._entries.pop(row_id, ()):
+                self._remove(entry)
+        for row_id in sorted(due & rows.keys()):
+            self._entries[row_id] = [*entries_of(rows[row_id], services, self._node_id)]
+            for entry in self._entries[row_id]:
+                self._insert(entry)
+            for backend in rows[row_id].spec.backends:
+                self._led[backend.service].add(row_id)
+        self._rows, self._services = rows, services
+
+    def _insert(self, entry: Entry) -> None:
+        for rank, route in entry.ranked():
+            place = bisect_left(self._ranks, rank)
+            self._ranks.insert(place, rank)
+            self._routes.insert(place, route)
+        for pool_id, pool in entry.pools:
+            self._pools[pool_id] = pool
+            self._users[pool_id] += 1
+
+    def _remove(self, entry: Entry) -> None:
+        for rank, _ in entry.ranked():
+            place = bisect_left(self._ranks, rank)
+            del self._ranks[place], self._routes[place]
+        for pool_id, _ in entry.pools:
+            self._users[pool_id] -= 1
+            if not self._users[pool_id]:
+                del self._users[pool_id], self._pools[pool_id]
+
+
+def ingress_table(
+    routes: Iterable[Route],
+    told: Iterable[ServiceEndpoints],
+    certificates: Iterable[ServerCertificate] = (),
+    node_id: str = "",
+) -> IngressTable:
+    """Return the first table of a node."""
+    return Tables(node_id).next({row.id: row for row in routes}, [*told], certificates)
+
+
+def _by_name(told: Collection[ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
+    """Of a load balancer and a service of one name, the load balancer is meant."""
+    services = {one.name: one for one in told}
+    services.update({one.name: one for one in told if one.HasField("balancer")})
+    return services
+
+
+def _proof(challenge: ServerCertificate) -> HttpRoute:
+    """Return what an ACME server looks for (RFC 8555, 8.3). It comes before all other routes."""
+    token = challenge.http_proof.partition(".")[0]
+    path = f"/.well-known/acme-challenge/{token}"
+    match = HttpMatch(hosts=challenge.hosts, path=path, path_match=PATH_MATCH_EXACT)
+    return HttpRoute(id=challenge.id, matches=[match], text=challenge.http_proof)

@@ -1,0 +1,161 @@
+"""Says why a task is where it is, or nowhere: every filter on every node, and what would help."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from swarmpy.core.model.events import task_name
+from swarmpy.core.model.reach import is_up
+from swarmpy.core.model.service import is_bare, is_stateful, size_of
+from swarmpy.core.model.task import keeps_slot
+from swarmpy.core.network.closed_ports import closed_ports
+from swarmpy.core.orchestrator.depends_on import in_words, unmet
+from swarmpy.core.scheduler.bound import bound_reason
+from swarmpy.core.scheduler.domains import Domains
+from swarmpy.core.scheduler.filters.base import Filter, Need
+from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, asked, pass_all
+from swarmpy.core.scheduler.node_info import NodeTally, tally
+from swarmpy.core.scheduler.pending_reason import nearest_miss, pending_reason
+from swarmpy.core.scheduler.place import is_pending
+from swarmpy.core.scheduler.state_in_words import state_in_words
+from swarmpy.core.update.halt import why_halted
+from swarmpy.pb.control_pb2 import Explanation, FilterVerdict, NodeVerdict, TaskExplanation
+from swarmpy.pb.objects_pb2 import Node, Service, Task
+
+TASKS_EXPLAINED = 20
+"""Of one service; those that do not run come first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """Everything that the reasons may lie in."""
+
+    nodes: Sequence[Node]
+    services: Sequence[Service]
+    tasks: Sequence[Task]
+    now_ms: int
+
+
+def explain_task(task: Task, situation: Situation) -> Explanation:
+    """Return why one task is in its state."""
+    explained = _explain(task, _Board(situation))
+    return Explanation(summary=f"{task_name(task)} {explained.summary}", tasks=[explained])
+
+
+def explain_service(service: Service, situation: Situation) -> Explanation:
+    """Return why the tasks of a service are in their states, or why it has none."""
+    board = _Board(situation)
+    own = [task for task in situation.tasks if task.service_id == service.id]
+    kept = sorted((task for task in own if keeps_slot(task)), key=board.is_up)
+    tasks = [_explain(task, board) for task in kept[:TASKS_EXPLAINED]]
+    summary = _summary(service, kept, tasks, board)
+    if halted := why_halted(service):
+        summary += f"; no update goes on: {halted}"
+    return Explanation(summary=summary, tasks=tasks)
+
+
+def _summary(
+    service: Service,
+    kept: Sequence[Task],
+    explained: Sequence[TaskExplanation],
+    board: _Board,
+) -> str:
+    name, situation = service.spec.name, board.situation
+    if service.removing:
+        return f"{name} is being removed; its tasks end first"
+    if service.allocation_error:
+        return f"{name} waits for its ports: {service.allocation_error}"
+    if not kept:
+        return f"{name} has no tasks: {_why_none(service, situation)}"
+    running = sum(map(board.is_up, kept))
+    if is_stateful(service) and running == len(kept) < service.spec.stateful.replicas:
+        wanted = service.spec.stateful.replicas
+        return f"{name} runs {running} of {wanted} tasks; the next is made when these are ready"
+    if running == len(kept):
+        closed = "".join(f"; {words}" for words in closed_ports(service, situation.nodes))
+        return f"{name} runs: {running} of {len(kept)} tasks are up{closed}{_no_address(service)}"
+    first = explained[0]
+    return f"{name} runs {running} of {len(kept)} tasks; {task_name(first.task)} {first.summary}"
+
+
+def _no_address(service: Service) -> str:
+    if not service.virtual_address_error:
+        return ""
+    return f"; no virtual address, so its name means its tasks: {service.virtual_address_error}"
+
+
+def _why_none(service: Service, situation: Situation) -> str:
+    named = {row.spec.name: row for row in situation.services}
+    waits_for = unmet(
+        service,
+        named.get,
+        lambda other: [task for task in situation.tasks if task.service_id == other.id],
+        {node.id: node for node in situation.nodes}.get,
+    )
+    if waits_for:
+        awaited = (in_words(wait, named.get(wait.service)) for wait in waits_for)
+        return f"it waits until {' and '.join(awaited)}"
+    mode = service.spec.WhichOneof("mode")
+    if size_of(service) == 0:
+        return "it is scaled to 0"
+    if is_bare(service) and any(task.service_id == service.id for task in situation.tasks):
+        return "it is bare, and its task was stopped; another version of it is another task"
+    if mode in {"global", "global_job"}:
+        return "no node is ready, active, meets its constraints and has only taints it tolerates"
+    return "they are made as soon as its ports are allocated"
+
+
+class _Board:
+    """What is used, and who is where, as all explanations of one answer see it."""
+
+    def __init__(self, situation: Situation) -> None:
+        self.situation = situation
+        self.tallies = tally(situation.nodes, situation.tasks, situation.now_ms)
+        services = {service.id: service for service in situation.services}
+        self._domains = Domains(self.tallies.values(), services)
+
+    def is_up(self, task: Task) -> bool:
+        on = self.tallies.get(task.node_id)
+        return is_up(task, None if on is None else on.node)
+
+    def need_of(self, task: Task) -> Need:
+        need = Need.of(task)
+        filters = asked(NODE_FILTERS, need)
+        suited = (on for on in self.tallies.values() if pass_all(filters, need, on))
+        return need.among(self._domains, suited)
+
+
+def _explain(task: Task, board: _Board) -> TaskExplanation:
+    situation = board.situation
+    if not is_pending(task):
+        words = state_in_words(task, board.tallies, situation.tasks, situation.now_ms)
+        return TaskExplanation(task=task, summary=words)
+    need = board.need_of(task)
+    filters = asked(FILTERS, need)
+    nodes = [on for on in board.tallies.values() if task.node_id in {"", on.node.id}]
+    verdicts = [_verdict(filters, need, on) for on in nodes]
+    if task.bound_by and not any(verdict.eligible for verdict in verdicts):
+        summary = f"has no node: {bound_reason(need, task, board.tallies.get(task.node_id))}"
+    elif task.node_id and not nodes:
+        summary = f"has no node: {task.node_id}, the one it is made for, is not in the swarm"
+    elif any(verdict.eligible for verdict in verdicts):
+        summary = "is about to get a node"
+    else:
+        summary = f"has no node: {pending_reason(need, nodes)}"
+    return TaskExplanation(
+        task=task, summary=summary, nodes=verdicts, nearest_miss=nearest_miss(need, nodes)
+    )
+
+
+def _verdict(filters: Iterable[Filter], need: Need, on: NodeTally) -> NodeVerdict:
+    verdicts = [
+        FilterVerdict(filter=one.name, passed=one.passes(need, on), reason=one.sentence(need, on))
+        for one in filters
+    ]
+    return NodeVerdict(
+        node_id=on.node.id,
+        hostname=on.node.description.hostname,
+        filters=verdicts,
+        eligible=all(verdict.passed for verdict in verdicts),
+    )

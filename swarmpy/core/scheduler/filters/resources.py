@@ -1,0 +1,141 @@
+"""Filters on what is left of a node. Their answer may change with every task that is placed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from swarmpy.core.model.events import port_name
+from swarmpy.core.scheduler.filters.base import Filter, Need
+from swarmpy.core.scheduler.node_info import NodeTally
+
+NANO = 1_000_000_000
+
+
+class Reservations(Filter):
+    """The node has the cpus and the memory left that the task reserves."""
+
+    name = "resources"
+
+    def asked(self, need: Need) -> bool:
+        return bool(need.nano_cpus or need.memory_bytes)
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return (on.nano_cpus + need.nano_cpus <= on.nano_cpus_in_all or not need.nano_cpus) and (
+            on.memory_bytes + need.memory_bytes <= on.memory_bytes_in_all or not need.memory_bytes
+        )
+
+    def wish(self, need: Need) -> str:
+        wishes = [cpus(need.nano_cpus)] if need.nano_cpus else []
+        if need.memory_bytes:
+            wishes.append(_of_memory(need.memory_bytes))
+        return " and ".join(wishes)
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        parts = []
+        if need.nano_cpus:
+            in_all = on.nano_cpus_in_all / NANO
+            free = in_all - on.nano_cpus / NANO
+            parts.append(f"needs {cpus(need.nano_cpus)}; {free:.1f} of {in_all:.1f} are free")
+        if need.memory_bytes:
+            has_bytes = on.memory_bytes_in_all
+            parts.append(
+                f"needs {memory(need.memory_bytes)} of memory; "
+                f"{memory(has_bytes - on.memory_bytes)} of {memory(has_bytes)} are free"
+            )
+        return "; ".join(parts)
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        return make_room(
+            on,
+            (need.nano_cpus, on.nano_cpus, on.nano_cpus_in_all, cpus),
+            (need.memory_bytes, on.memory_bytes, on.memory_bytes_in_all, _of_memory),
+        )
+
+
+class MaxReplicas(Filter):
+    """The node has fewer tasks of the service than the service allows on one node."""
+
+    name = "max-replicas"
+
+    def asked(self, need: Need) -> bool:
+        return need.max_replicas_per_node > 0
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return on.by_service.get(need.service_id, 0) < need.max_replicas_per_node
+
+    def wish(self, need: Need) -> str:
+        return f"fewer than {need.max_replicas_per_node} tasks of its service on the node"
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        return (
+            f"allows {need.max_replicas_per_node} tasks of the service on one node; "
+            f"{on.by_service.get(need.service_id, 0)} are here"
+        )
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        return "add a node, or raise max_replicas_per_node"
+
+
+class HostPorts(Filter):
+    """Nobody else on the node has the ports that the task opens there."""
+
+    name = "host-ports"
+
+    def asked(self, need: Need) -> bool:
+        return bool(need.ports)
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return not any(port in on.host_ports for port in need.ports)
+
+    def wish(self, need: Need) -> str:
+        return f"host port {', '.join(port_name(*port) for port in sorted(need.ports))} free"
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        found = [
+            f"{port_name(*port)} is used by {on.host_ports[port] or 'another task'}"
+            for port in sorted(need.ports)
+            if port in on.host_ports
+        ]
+        return f"needs {self.wish(need)}; {'; '.join(found) or 'nobody uses it here'}"
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        owners = {on.host_ports[port] for port in need.ports if port in on.host_ports}
+        return f"move {' and '.join(sorted(owners))} off {on.name}, or publish in mesh mode"
+
+
+def make_room(on: NodeTally, *kinds: tuple[int, int, int, Callable[[int], str]]) -> str:
+    """Return what helps where a node has too little left of some kinds: of each, how much is
+    needed, used, and there in all, and how such an amount is written.
+    """
+    too_much, taken = [], []
+    for needed, used, in_all, write in kinds:
+        if needed > in_all:
+            too_much.append(write(in_all))
+        elif needed and needed > in_all - used:
+            taken.append(write(needed))
+    steps = (
+        [f"reserve at most {' and '.join(too_much)}, all that {on.name} has"] if too_much else []
+    )
+    if taken:
+        steps.append(f"make room for {' and '.join(taken)} on {on.name}, or reserve less")
+    return "; ".join(steps)
+
+
+def cpus(nano_cpus: int) -> str:
+    """Return cpus as people count them: "2.0 cpus"; thousandths where tenths say nothing."""
+    count = nano_cpus / NANO
+    return f"{count:.1f} cpus" if nano_cpus % (NANO // 10) == 0 else f"{count:.3g} cpus"
+
+
+def memory(size_bytes: int) -> str:
+    """Return a size as people write it: "1.5 GiB"."""
+    size = float(size_bytes)
+    for unit in ("B", "KiB", "MiB"):
+        if abs(size) < 1024:
+            return f"{size:.4g} {unit}"
+        size /= 1024
+    return f"{size:.4g} GiB"
+
+
+def _of_memory(size_bytes: int) -> str:
+    return f"{memory(size_bytes)} of memory"

@@ -1,0 +1,87 @@
+"""What becomes of a stack's configs and secrets: see file_versions.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from swarmpy.core.model.file_versions import (
+    family_of,
+    new_version,
+    newest_of,
+    next_number,
+    same_content,
+)
+from swarmpy.errors import AlreadyExists
+from swarmpy.pb.objects_pb2 import Config, Secret
+from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
+
+R = TypeVar("R", Config, Secret)
+
+
+@dataclass(frozen=True, slots=True)
+class FilePlan(Generic[R]):
+    """What becomes of a stack's configs, or of its secrets."""
+
+    ids: dict[str, str]
+    """Name in the manifest -> id of the revision that is wanted."""
+    create: tuple[R, ...]
+    actions: dict[str, str]
+    """Name in the manifest -> "created", "updated" or "unchanged"."""
+    unwanted: tuple[R, ...]
+    """Revisions that the manifest no longer means; some may still be referred to."""
+
+
+def plan_files(
+    row_type: type[R],
+    wanted: Iterable[ConfigSpec | SecretSpec],
+    present: Sequence[R],
+    stack_id: str,
+    new_id: Callable[[], str],
+    leaves: Callable[[str], bool],
+) -> FilePlan[R]:
+    """Return which revisions to make and which are no longer meant; all of a name that is not
+    wanted are so if it `leaves`.
+
+    Raises:
+        AlreadyExists: something outside the stack has one of the names.
+    """
+    names = {row.spec.name for row in present}
+    foreign: set[str] = set()
+    revisions: dict[str, list[R]] = {}
+    for row in present:
+        if row.stack_id == stack_id:
+            revisions.setdefault(family_of(row), []).append(row)
+        else:
+            foreign.update((row.spec.name, family_of(row)))
+    ids: dict[str, str] = {}
+    create: list[R] = []
+    actions: dict[str, str] = {}
+    for spec in wanted:
+        name = spec.name
+        if name in foreign:
+            raise _of_others(row_type.__name__.lower(), name)
+        newest = newest_of(revisions[name]) if name in revisions else None
+        if newest is not None and same_content(newest.spec, spec):
+            ids[name], actions[name] = newest.id, "unchanged"
+            continue
+        ids[name], actions[name] = new_id(), "created" if newest is None else "updated"
+        number = next_number(name, newest, names.__contains__)
+        create.append(new_version(row_type, ids[name], spec, number, stack_id))
+    meant = set(ids.values())
+    unwanted = [
+        row
+        for name, rows in revisions.items()
+        if name in ids or leaves(name)
+        for row in rows
+        if row.id not in meant
+    ]
+    return FilePlan(ids, tuple(create), actions, tuple(unwanted))
+
+
+def _of_others(kind: str, name: str) -> AlreadyExists:
+    return AlreadyExists(
+        f"a {kind} named {name!r} exists already, and not in this stack",
+        remedy=f"name it otherwise in the stack, or remove it: swarmpy {kind} rm {name}",
+    )

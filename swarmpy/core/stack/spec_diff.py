@@ -1,0 +1,106 @@
+"""Names every field in which two specs differ, with what it was and what it is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from google.protobuf.message import Message
+
+from swarmpy.core.model.enums import word
+from swarmpy.pb.control_pb2 import FieldChange
+
+TEXT_MAX = 200
+"""Characters of one value that are shown."""
+NAMES = ("name", "target", "network", "service", "key", "path")
+"""What tells items of a list apart: the first of these that they have."""
+
+
+def differences(
+    before: Message, after: Message, names: Mapping[str, str], path: str = ""
+) -> Iterator[FieldChange]:
+    """Yield the fields of two messages of one kind that differ. `names` are ids -> what people
+    call them.
+    """
+    for field in after.DESCRIPTOR.fields:
+        old, new = getattr(before, field.name), getattr(after, field.name)
+        if old == new and _is_there(before, field) == _is_there(after, field):
+            continue
+        at = f"{path}.{field.name}" if path else field.name
+        if _is_map(field):
+            yield from _of_maps(old, new, names, at)
+        elif field.is_repeated and field.message_type is not None:
+            yield from _of_lists(old, new, names, at)
+        elif field.message_type is not None:
+            yield from (
+                differences(old, new, names, at)
+                if new.ListFields()
+                else [FieldChange(field=at, before=_text(old, names), after=_text(new, names))]
+            )
+        else:
+            texts = [
+                _scalar(field, value, names) if _is_there(one, field) else ""
+                for one, value in ((before, old), (after, new))
+            ]
+            yield FieldChange(field=at, before=texts[0], after=texts[1])
+
+
+def _of_maps(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
+    for key in sorted({*old, *new}):
+        texts = [_text(one[key], names) if key in one else "" for one in (old, new)]
+        if (key in old) != (key in new) or old[key] != new[key]:
+            yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
+
+
+def _of_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
+    before, after = _by_name(old, names), _by_name(new, names)
+    for key in {**before, **after}:
+        if key in before and key in after:
+            if before[key] != after[key]:
+                yield from differences(before[key], after[key], names, f"{path}[{key}]")
+            continue
+        texts = [_text(one[key], names) if key in one else "" for one in (before, after)]
+        yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
+
+
+def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
+    """Return the items by what they are called; by their number where that is not unique."""
+    called = [next((str(v) for n in NAMES if (v := getattr(one, n, None))), "") for one in items]
+    if "" in called or len({*called}) < len(called):
+        called = [str(number) for number in range(len(called))]
+    return {names.get(name, name): one for name, one in zip(called, items, strict=True)}
+
+
+def _text(value: Any, names: Mapping[str, str]) -> str:
+    """Return a value in one line, or the beginning of it."""
+    if isinstance(value, bytes):
+        return f"{len(value)} bytes"
+    if isinstance(value, Message):
+        fields = (
+            f"{field.name}: {_scalar(field, one, names)}" for field, one in value.ListFields()
+        )
+        text = "{" + ", ".join(fields) + "}"
+    else:
+        text = names.get(str(value), str(value))
+    text = text.replace("\n", "\\n")
+    return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}..."
+
+
+def _scalar(field: Any, value: Any, names: Mapping[str, str]) -> str:
+    if field.is_repeated and not _is_map(field):
+        return f"[{', '.join(_text(item, names) for item in value)}]"
+    if field.enum_type is not None:
+        return word(field.enum_type, value)
+    if isinstance(value, bool):
+        return str(value).lower()
+    return _text(value, names)
+
+
+def _is_there(message: Message, field: Any) -> bool:
+    if field.has_presence:
+        return message.HasField(field.name)
+    return bool(getattr(message, field.name))
+
+
+def _is_map(field: Any) -> bool:
+    return field.message_type is not None and field.message_type.GetOptions().map_entry

@@ -1,0 +1,146 @@
+"""Checks what a spec says about a route, field by field."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from swarmpy.core.routes.pattern import Pattern
+from swarmpy.core.routes.ranges import Ranges
+from swarmpy.core.validation.errors import DURATION_MAX_S, Faults
+from swarmpy.core.validation.validate_filter import TOKEN, check_filter
+from swarmpy.pb.http_pb2 import (
+    PATH_MATCH_REGEX,
+    BackendPolicy,
+    Balancing,
+    HttpMatch,
+    HttpVersion,
+    PathMatch,
+    RouteBackend,
+    RouteSpec,
+    RouteTls,
+)
+from swarmpy.pb.specs_pb2 import AcmeSettings
+
+MATCHES_MAX = 256
+"""Of one route, and as many hosts of each match, filters and backends."""
+WEIGHT_MAX = 1_000_000
+PRIORITY_MAX = 1_000_000
+_LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
+HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
+
+
+def check_route(spec: RouteSpec, faults: Faults) -> None:
+    """Note everything that is wrong with a route's spec."""
+    faults.check_name("name", spec.name)
+    for field in ("matches", "filters", "backends"):
+        _check_count(field, len(getattr(spec, field)), faults)
+    for i, match in enumerate(spec.matches):
+        _check_match(match, faults.under(f"matches[{i}]"))
+    for i, one in enumerate(spec.filters):
+        check_filter(one, faults.under(f"filters[{i}]"))
+    for i, backend in enumerate(spec.backends):
+        _check_backend(backend, faults.under(f"backends[{i}]"))
+    if spec.HasField("tls"):
+        _check_tls(spec, spec.tls, faults.under("tls"))
+    faults.check_number("priority", spec.priority, -PRIORITY_MAX, PRIORITY_MAX)
+    _check_policy(spec.policy, faults.under("policy"))
+
+
+def check_host(path: str, host: str, faults: Faults) -> None:
+    """Note what is no name of a host; `*.` may stand for its first label."""
+    if not HOST.fullmatch(host) or len(host) > 253:
+        expected = "a name like shop.example, or *.example for one more label"
+        faults.add(path, f"is {host!r}", expected, "write it without port and scheme")
+
+
+def _check_count(path: str, count: int, faults: Faults) -> None:
+    if count > MATCHES_MAX:
+        faults.add(path, f"has {count} entries", f"at most {MATCHES_MAX}", "split the route")
+
+
+def _check_match(match: HttpMatch, faults: Faults) -> None:
+    _check_count("hosts", len(match.hosts), faults)
+    for i, host in enumerate(match.hosts):
+        check_host(f"hosts[{i}]", host, faults)
+    if match.path_match not in PathMatch.values():
+        faults.add("path_match", f"is {match.path_match}", "prefix, exact, text or regex", "fix it")
+    elif match.path_match == PATH_MATCH_REGEX:
+        faults.check_read("path", lambda: Pattern(match.path))
+    elif match.path:
+        check_path("path", match.path, faults)
+    if match.scheme not in {"", "http", "https"}:
+        faults.add("scheme", f"is {match.scheme!r}", "http or https", "leave it out for both")
+    _check_tokens("methods", match.methods, faults)
+    for i, header in enumerate(match.headers):
+        at = faults.under(f"headers[{i}]")
+        _check_tokens("name", [header.name], at)
+        if header.regex:
+            at.check_read("value", lambda value=header.value: Pattern(value))  # type: ignore[misc]
+    faults.check_read("clients", lambda: Ranges(match.clients))
+    for i, other in enumerate(match.unless):
+        at = faults.under(f"unless[{i}]")
+        if other.hosts or other.unless or (other.path and other.path_match != PATH_MATCH_REGEX):
+            at.add(
+                "", "has hosts, a plain path or an unless", "a pattern for its path", "write it so"
+            )
+        _check_match(other, at)
+
+
+def check_path(path: str, text: str, faults: Faults) -> None:
+    """Note what is no path of a URL."""
+    if not re.fullmatch(r"/[^\s?#\x00-\x1f]*", text):
+        faults.add(path, f"is {text!r}", "a path that begins with /, without ? and #", "correct it")
+
+
+def _check_tokens(path: str, tokens: Iterable[str], faults: Faults) -> None:
+    for token in tokens:
+        if not TOKEN.fullmatch(token):
+            faults.add(path, f"has {token!r}", "letters, digits and '-'", "correct it")
+
+
+def _check_backend(backend: RouteBackend, faults: Faults) -> None:
+    faults.check_name("service", backend.service)
+    if bool(backend.port) == bool(backend.port_name):
+        faults.add("port", f"is {backend.port}", "a port, or the name of one", "give one of both")
+    elif backend.port:
+        faults.check_number("port", backend.port, 1, 65535)
+    faults.check_number("weight", backend.weight, 0, WEIGHT_MAX)
+    faults.check_number("mirror_percent", backend.mirror_percent, 0, 100)
+    if backend.weight and backend.mirror_percent:
+        faults.add("weight", "is given for a mirror", "a share or copies", "remove one of both")
+
+
+def _check_tls(spec: RouteSpec, tls: RouteTls, faults: Faults) -> None:
+    hosts = {host for match in spec.matches for host in match.hosts}
+    source = tls.WhichOneof("certificate")
+    if source == "secret":
+        faults.check_name("secret", tls.secret)
+    elif source and not hosts:
+        faults.add(source, "is asked for", "a host that the certificate is for", "name a host")
+    if source == "acme":
+        for host in sorted(hosts):
+            if host.startswith("*") or "." not in host:
+                what = f"is asked for {host!r}"
+                faults.add("acme", what, "the whole name of a public host", "use a secret for it")
+    faults.check_number("hsts_s", tls.hsts_s, 0, 10 * 365 * 86400)
+
+
+def check_acme(acme: AcmeSettings, faults: Faults) -> None:
+    """Note what is wrong with how the swarm gets certificates by ACME."""
+    if acme.directory and not re.fullmatch(r"https://[^\s/]+/\S*", acme.directory):
+        faults.add("directory", f"is {acme.directory!r}", "an https URL", "correct it")
+    if acme.email and not re.fullmatch(r"[^\s@]+@[^\s@]+", acme.email):
+        faults.add("email", f"is {acme.email!r}", "an address", "correct it")
+
+
+def _check_policy(policy: BackendPolicy, faults: Faults) -> None:
+    if policy.balancing not in Balancing.values():
+        faults.add("balancing", f"is {policy.balancing}", "one that there is", "correct it")
+    if policy.version not in HttpVersion.values():
+        faults.add("version", f"is {policy.version}", "1 or 2", "correct it")
+    if policy.sticky_cookie:
+        _check_tokens("sticky_cookie", [policy.sticky_cookie], faults)
+    faults.check_number("timeout_s", policy.timeout_s, 0, DURATION_MAX_S)
+    if policy.HasField("health_check") and policy.health_check.path:
+        check_path("health_check.path", policy.health_check.path, faults)

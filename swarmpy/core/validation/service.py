@@ -1,0 +1,153 @@
+"""Checks what a spec says about a service beyond its tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.core.model.events import port_name
+from swarmpy.core.model.protocol import KNOWN
+from swarmpy.core.validation.errors import REPLICAS_MAX, Faults
+from swarmpy.core.validation.task import check_job_restart
+from swarmpy.core.validation.update import check_updates
+from swarmpy.core.validation.validate_autoscale import check_autoscale
+from swarmpy.core.validation.validate_disruption import PRIORITY_MAX, check_disruption
+from swarmpy.core.validation.validate_stateful import check_no_double, check_stateful
+from swarmpy.core.validation.validate_task import check_task
+from swarmpy.pb.specs_pb2 import DependencyCondition, ServiceSpec
+from swarmpy.pb.types_pb2 import (
+    PROTOCOL_TCP,
+    PUBLISH_MODE_MESH,
+    PUBLISH_MODE_ROUTED,
+    PortConfig,
+    Protocol,
+    PublishMode,
+)
+
+FAILURES_MAX = 1000
+"""Of one run of a job: their tasks are kept as long as it is."""
+SPEC_MAX_BYTES = 150_000
+"""Each task has a copy: all that one step writes must fit into one entry of the log."""
+
+
+def check_service(spec: ServiceSpec, faults: Faults) -> None:
+    """Note everything that is wrong with a service's spec."""
+    faults.check_name("name", spec.name)
+    _check_mode(spec, faults)
+    if spec.HasField("task"):
+        check_task(spec.task, faults.under("task"))
+    else:
+        faults.add("task", "is missing", "a task with a container", "add it")
+    if spec.task.placement.topology_spread and "global" in (spec.WhichOneof("mode") or ""):
+        faults.add(
+            "task.placement.topology_spread",
+            "is given, and the service runs on every node",
+            "a replicated service or job",
+            "remove it",
+        )
+    if spec.WhichOneof("mode") in {"replicated_job", "global_job"}:
+        check_job_restart(spec.task, faults.under("task"))
+    if any(attachment.address for attachment in spec.task.networks):
+        _check_address(spec, faults)
+    _check_ports(spec.endpoint.ports, faults.under("endpoint.ports"))
+    faults.check_duration("endpoint.drain_s", spec.endpoint.drain_s)
+    check_updates(spec, faults)
+    _check_depends_on(spec, faults)
+    check_disruption(spec.disruption, faults.under("disruption"))
+    faults.check_number("task.priority", spec.task.priority, -PRIORITY_MAX, PRIORITY_MAX)
+    if spec.ByteSize() > SPEC_MAX_BYTES:
+        faults.add(
+            "",
+            f"the spec has {spec.ByteSize()} bytes",
+            f"at most {SPEC_MAX_BYTES}",
+            "move data into configs or the image",
+        )
+
+
+def _check_address(spec: ServiceSpec, faults: Faults) -> None:
+    """Only one task at a time can have an address."""
+    mode = spec.WhichOneof("mode")
+    is_one = mode == "bare" or (mode == "replicated" and spec.replicated.replicas <= 1)
+    if not is_one or spec.HasField("autoscale"):
+        faults.add(
+            "task.networks",
+            "ask for an address, and the service may have several tasks",
+            "one replica where an address is given",
+            "leave the address out, or use the service's name",
+        )
+    check_no_double(spec, faults)
+
+
+def _check_depends_on(spec: ServiceSpec, faults: Faults) -> None:
+    names = [wait.service for wait in spec.depends_on]
+    if spec.name in names:
+        faults.add("depends_on", "names the service itself", "other services", "remove it")
+    faults.check_unique("depends_on", names)
+    for i, wait in enumerate(spec.depends_on):
+        if wait.condition not in DependencyCondition.values():
+            what = f"is {wait.condition}"
+            expected = "started, healthy or completed"
+            faults.add(f"depends_on[{i}].condition", what, expected, "correct it")
+
+
+def _check_mode(spec: ServiceSpec, faults: Faults) -> None:
+    match spec.WhichOneof("mode"):
+        case None:
+            expected = "replicated, global, stateful, bare or a job"
+            faults.add("mode", "is not set", expected, "set one of them")
+        case "replicated":
+            faults.check_number("replicated.replicas", spec.replicated.replicas, 0, REPLICAS_MAX)
+        case "replicated_job":
+            job = spec.replicated_job
+            faults.check_number("replicated_job.completions", job.completions, 0, REPLICAS_MAX)
+            faults.check_number("replicated_job.parallelism", job.parallelism, 0, REPLICAS_MAX)
+        case "stateful":
+            check_stateful(spec, faults)
+        case "bare":
+            check_no_double(spec, faults)
+        case "global" | "global_job":
+            pass
+    if spec.HasField("job"):
+        _check_job(spec, faults.under("job"))
+    if spec.HasField("autoscale"):
+        check_autoscale(spec, faults.under("autoscale"))
+
+
+def _check_job(spec: ServiceSpec, faults: Faults) -> None:
+    if spec.WhichOneof("mode") not in {"replicated_job", "global_job"}:
+        faults.add("", "is given", "none: the service is no job", "remove it, or change the mode")
+    faults.check_number("backoff_limit", spec.job.backoff_limit, 0, FAILURES_MAX)
+    faults.check_duration("active_deadline_s", spec.job.active_deadline_s)
+    faults.check_duration("ttl_after_finish_s", spec.job.ttl_after_finish_s)
+
+
+def _check_ports(ports: Iterable[PortConfig], faults: Faults) -> None:
+    published: list[str] = []
+    for i, port in enumerate(ports):
+        at = faults.under(f"[{i}]")
+        at.check_number("target", port.target, 1, 65535)
+        at.check_number("published", port.published, 0, 65535)
+        if port.protocol not in Protocol.values():
+            at.add("protocol", f"is {port.protocol}", KNOWN, "correct it")
+        if port.mode not in PublishMode.values():
+            at.add("mode", f"is {port.mode}", "mesh, host or routed", "correct it")
+        if port.mode == PUBLISH_MODE_ROUTED and port.published:
+            at.add("published", f"is {port.published}", "none for a routed port", "remove it")
+        _check_way_in(port, at)
+        if port.published:
+            name = port_name(port.protocol, port.published)
+            published.append(f"{name} at {port.address}" if port.address else name)
+    faults.check_unique("", published)
+
+
+def _check_way_in(port: PortConfig, faults: Faults) -> None:
+    """Note what cannot be done for who comes to a published port."""
+    if port.address:
+        faults.check_address("address", port.address)
+    if port.address and port.mode == PUBLISH_MODE_ROUTED:
+        faults.add("address", "is given", "none for a routed port", "remove it")
+    if port.proxy_protocol and port.protocol != PROTOCOL_TCP:
+        faults.add("proxy_protocol", "is asked for", "only of tcp", "remove it")
+    for field in ("proxy_protocol", "snat"):
+        if getattr(port, field) and port.mode != PUBLISH_MODE_MESH:
+            what = "none: whoever comes there is seen as he is"
+            faults.add(field, "is asked for", what, "remove it, or publish the port")

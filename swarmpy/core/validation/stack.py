@@ -1,0 +1,235 @@
+"""Says of a spec, before anything is stored, whether it can be done; all faults at once."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from swarmpy.core.allocator.ports import share_address
+from swarmpy.core.cluster.settings import check_settings
+from swarmpy.core.model.events import port_name
+from swarmpy.core.orchestrator.start_order import check_order
+from swarmpy.core.validation.access import check_account, check_role, check_role_binding
+from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.files import check_data
+from swarmpy.core.validation.network import check_balancer
+from swarmpy.core.validation.placement import check_taint
+from swarmpy.core.validation.route import check_route
+from swarmpy.core.validation.service import check_service
+from swarmpy.core.validation.validate_cron import check_cron_job
+from swarmpy.core.validation.validate_disruption import check_maintenance
+from swarmpy.core.validation.validate_network import check_network
+from swarmpy.core.validation.validate_policy import check_policy
+from swarmpy.core.validation.validate_volume import check_volume
+from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
+from swarmpy.pb.control_pb2 import UpdateNodeRequest
+from swarmpy.pb.specs_pb2 import (
+    ClusterSpec,
+    ConfigSpec,
+    CronJobSpec,
+    NetworkSpec,
+    SecretSpec,
+    ServiceSpec,
+    StackSpec,
+)
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, PortConfig
+
+STACK_MAX_BYTES = 4_000_000
+"""Within what one call may carry."""
+BATCH_MAX = 1000
+"""Configs or secrets of one call. Raised: it holds up the leader for longer."""
+
+
+def validate_service(spec: ServiceSpec) -> None:
+    """Raise InvalidInput, one line per fault, unless the spec can be stored."""
+    faults = Faults()
+    check_service(spec, faults)
+    faults.raise_any()
+
+
+def validate_service_update(old: ServiceSpec, new: ServiceSpec) -> None:
+    """Raise InvalidInput when `new` is faulty or not a successor of `old`."""
+    faults = Faults()
+    check_service(new, faults)
+    _check_same_name(old.name, new.name, "service", faults)
+    was, will_be = old.WhichOneof("mode"), new.WhichOneof("mode")
+    if will_be is not None and will_be != was:
+        remedy = f"remove it first: swarmpy service rm {old.name}"
+        faults.add("mode", f"of service {old.name!r} is {will_be}", f"{was} as before", remedy)
+    faults.raise_any()
+
+
+def validate_cron_job(spec: CronJobSpec) -> None:
+    """Raise InvalidInput, one line per fault, unless the spec can be stored."""
+    faults = Faults()
+    check_cron_job(spec, faults)
+    faults.raise_any()
+
+
+def validate_cron_job_update(old: CronJobSpec, new: CronJobSpec) -> None:
+    """Raise InvalidInput when `new` is faulty or not a successor of `old`."""
+    faults = Faults()
+    check_cron_job(new, faults)
+    _check_same_name(old.name, new.name, "cron job", faults)
+    faults.raise_any()
+
+
+def validate_network(spec: NetworkSpec) -> None:
+    """Raise InvalidInput, one line per fault, unless the network can be made."""
+    faults = Faults()
+    check_network(spec, faults)
+    faults.raise_any()
+
+
+def validate_config(spec: ConfigSpec | SecretSpec) -> None:
+    """Raise InvalidInput, one line per fault, unless a config or secret can be stored."""
+    faults = Faults()
+    check_data(spec, faults)
+    faults.raise_any()
+
+
+def validate_configs(specs: Sequence[ConfigSpec | SecretSpec]) -> None:
+    """Likewise, of several that are to be stored together."""
+    faults = Faults()
+    if len(specs) > BATCH_MAX:
+        faults.add("specs", f"are {len(specs)}", f"at most {BATCH_MAX}", "make several calls")
+        faults.raise_any()
+    faults.check_unique("specs", [spec.name for spec in specs])
+    for place, spec in enumerate(specs):
+        check_data(spec, faults.under(f"specs[{place}]"))
+    faults.raise_any()
+
+
+def validate_node_update(request: UpdateNodeRequest) -> None:
+    """Raise InvalidInput, one line per fault, unless a node can become what is asked for."""
+    faults = Faults()
+    if request.availability not in Availability.values():
+        faults.add("availability", "is unknown", "active, pause or drain", "correct it")
+    if request.role not in NodeRole.values():
+        faults.add("role", "is unknown", "worker or manager", "correct it")
+    for name in request.labels_add:
+        faults.check_name("labels_add", name)
+        if name in request.labels_remove:
+            faults.add("labels_remove", f"has {name!r} too", "to add or to remove", "choose one")
+    for i, taint in enumerate(request.taints_add):
+        check_taint(taint, faults.under(f"taints_add[{i}]"))
+        if taint.key in request.taints_remove:
+            faults.add("taints_remove", f"has {taint.key!r} too", "to add or remove", "choose one")
+    check_maintenance(request.maintenance, faults.under("maintenance"))
+    faults.raise_any()
+
+
+def validate_cluster_settings(settings: ClusterSpec) -> None:
+    """Raise InvalidInput unless a swarm can be told so."""
+    faults = Faults()
+    check_settings(settings, faults)
+    faults.raise_any()
+
+
+def validate_stack(spec: StackSpec) -> None:
+    """Raise InvalidInput, one line per fault in the whole stack."""
+    faults_of_stack(spec).raise_any()
+
+
+def faults_of_stack(spec: StackSpec) -> Faults:
+    """Return what is wrong in the whole stack."""
+    faults = Faults()
+    faults.check_name("name", spec.name)
+    for kind, rows in (
+        ("services", spec.services),
+        ("cron_jobs", spec.cron_jobs),
+        ("networks", spec.networks),
+        ("volumes", spec.volumes),
+        ("configs", spec.configs),
+        ("secrets", spec.secrets),
+        ("load_balancers", spec.load_balancers),
+        ("network_policies", spec.network_policies),
+        ("routes", spec.routes),
+        ("accounts", spec.accounts),
+    ):
+        faults.check_unique(kind, (row.name for row in rows))
+    for service in spec.services:
+        check_service(service, faults.under(f"services[{service.name}]"))
+    for cron_job in spec.cron_jobs:
+        check_cron_job(cron_job, faults.under(f"cron_jobs[{cron_job.name}]"))
+    for network in spec.networks:
+        check_network(network, faults.under(f"networks[{network.name}]"))
+    for config in spec.configs:
+        check_data(config, faults.under(f"configs[{config.name}]"))
+    for secret in spec.secrets:
+        check_data(secret, faults.under(f"secrets[{secret.name}]"))
+    for volume in spec.volumes:
+        check_volume(volume, faults.under(f"volumes[{volume.name}]"))
+    _check_rules(spec, faults)
+    _check_roles(spec.roles, spec.role_bindings, faults)
+    _check_ports_across(spec, faults)
+    check_order(spec.services, faults)
+    if spec.ByteSize() > STACK_MAX_BYTES:
+        faults.add(
+            "", f"has {spec.ByteSize()} bytes", f"at most {STACK_MAX_BYTES}", "split the stack"
+        )
+    return faults
+
+
+def validate_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> None:
+    """Raise InvalidInput, one line per fault, unless roles of no stack can be stored."""
+    faults_of_roles(roles, bindings).raise_any()
+
+
+def faults_of_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> Faults:
+    """Return what is wrong with roles of no stack."""
+    faults = Faults()
+    _check_roles(roles, bindings, faults)
+    return faults
+
+
+def _check_roles(
+    roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec], faults: Faults
+) -> None:
+    faults.check_unique("roles", (role.name for role in roles))
+    faults.check_unique("role_bindings", (binding.name for binding in bindings))
+    for role in roles:
+        check_role(role, faults.under(f"roles[{role.name}]"))
+    for binding in bindings:
+        check_role_binding(binding, faults.under(f"role_bindings[{binding.name}]"))
+
+
+def _check_rules(spec: StackSpec, faults: Faults) -> None:
+    for account in spec.accounts:
+        check_account(account, faults.under(f"accounts[{account.name}]"))
+    for balancer in spec.load_balancers:
+        check_balancer(balancer, faults.under(f"load_balancers[{balancer.name}]"))
+    for policy in spec.network_policies:
+        check_policy(policy, faults.under(f"network_policies[{policy.name}]"))
+    for route in spec.routes:
+        check_route(route, faults.under(f"routes[{route.name}]"))
+
+
+def _check_same_name(old: str, new: str, kind: str, faults: Faults) -> None:
+    if new != old:
+        faults.add("name", f"is {new!r}", f"{old!r} as before", f"make a new {kind}")
+
+
+def _collide(port: PortConfig, other: PortConfig) -> bool:
+    """Say whether two ports of one number cannot both answer."""
+    both_host = port.mode == other.mode == PUBLISH_MODE_HOST
+    return not both_host and share_address(port.address, other.address)
+
+
+def _check_ports_across(spec: StackSpec, faults: Faults) -> None:
+    """Two services cannot answer on one port, unless each only does so where it runs."""
+    owners: dict[str, list[tuple[str, PortConfig]]] = {}
+    for service in spec.services:
+        for port in service.endpoint.ports:
+            if not port.published:
+                continue
+            name = port_name(port.protocol, port.published)
+            others = owners.setdefault(name, [])
+            owner = next((one for one, other in others if _collide(port, other)), service.name)
+            others.append((service.name, port))
+            if owner != service.name:
+                faults.add(
+                    f"services[{service.name}].endpoint.ports",
+                    f"publishes {name} as {owner} does",
+                    "a port of its own",
+                    "publish another port",
+                )

@@ -1,0 +1,63 @@
+"""The doctor check for accounts to which no Pod Security Standard applies."""
+
+from __future__ import annotations
+
+from swarmpy.client.picture import Picture
+from swarmpy.client.sync import SyncClient
+from swarmpy.core.auth.pod_security import ENFORCE_LABEL
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.daemon.settings import Settings
+from swarmpy.errors import SwarmPyError
+from swarmpy.manager.auth.rbac import namespace_of
+from swarmpy.manager.auth.rights import rights_of
+from swarmpy.rpc.grpc_transport import answers
+from swarmpy.store.view import View
+
+TABLES = ("stacks", "accounts", "roles", "role_bindings")
+NAMES_SHOWN = 3
+
+
+def pod_security_warnings(settings: Settings) -> list[str]:
+    """Return the warning, if any. Only a manager that can read the cluster state gives one."""
+    if not answers(settings.socket_path):
+        return []
+    try:
+        users = unconfined_accounts(_read(f"unix://{settings.socket_path}"))
+    except SwarmPyError:
+        return []
+    if not users:
+        return []
+    more = f" and {len(users) - NAMES_SHOWN} more" if len(users) > NAMES_SHOWN else ""
+    return [
+        f"warning: no Pod Security Standard applies to {', '.join(users[:NAMES_SHOWN])}{more}, so "
+        "the right to create pods amounts to root on every node; to set one: "
+        "swarmpy cluster update --default-pod-security baseline"
+    ]
+
+
+def unconfined_accounts(view: View) -> list[str]:
+    """Return the accounts, other than cluster administrators, that live or have rights in a
+    namespace without a level.
+    """
+    if view.cluster.spec.default_pod_security:
+        return []
+    labelled = {stack.name for stack in view.stacks if ENFORCE_LABEL in stack.labels}
+    users = []
+    for account in view.accounts:
+        rights = rights_of(view, account)
+        namespaces = {grant.namespace for grant in rights.grants} or {namespace_of(view, account)}
+        if not rights.allow(EVERYTHING) and not namespaces <= labelled:
+            users.append(rights.user)
+    return sorted(users)
+
+
+def _read(address: str) -> View:
+    """Return a view with the cluster and TABLES. Raises SwarmPyError."""
+    view, picture = View(), Picture()
+    with SyncClient.connect(address) as client:
+        cluster = client.cluster()
+        view.clusters.put(cluster.id, cluster)
+        picture.take(next(client.watch(TABLES)))
+    for table in TABLES:
+        view.table(table).put_all(picture.tables[table])
+    return view

@@ -1,0 +1,251 @@
+"""`swarmpy doctor`: looks at this machine and says what would not work, and what to do."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from swarmpy.client.local import LocalClient
+from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
+from swarmpy.daemon import systemd
+from swarmpy.daemon.addresses import address_conditions, is_on_host
+from swarmpy.daemon.bootstrap import running_pid
+from swarmpy.daemon.diagnostics.cluster_checks import pod_security_warnings
+from swarmpy.daemon.diagnostics.conditions import Reason
+from swarmpy.daemon.diagnostics.incompatible_nodes import incompatibilities
+from swarmpy.daemon.diagnostics.readiness import wait_until_ready
+from swarmpy.daemon.keys.renewal import validity_problem
+from swarmpy.daemon.roles.backends import encryption, needs_overlays, why_unable
+from swarmpy.daemon.roles.data_plane import choose, written_by
+from swarmpy.daemon.settings import Settings, is_member, load
+from swarmpy.dataplane.overlay.isolation import isolation_fault
+from swarmpy.errors import SwarmPyError
+from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
+from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.rpc.grpc_transport import answers
+from swarmpy.runtime.docker.detect import engine_version
+from swarmpy.security.node_identity import StoredIdentity
+
+FREE_BYTES_MIN = 1 << 30
+FILES_MIN = 4096
+DNS_PORT = 53
+SPARE_ADDRESS = "127.83.53.1"
+"""Nobody listens on just this one: what is in use here is in use on every address."""
+NAMES_REMEDY = (
+    "run the daemon as root; and let another name server listen on its own addresses, not on all. "
+    "Until then containers find services only by the engine's names: docs/guides/service-discovery.md"
+)
+EXPIRES_SOON_S = 7 * 86400.0
+SETTLE_S = 5.0
+"""How long to wait for a node that has just started, or is in an election."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One thing looked at."""
+
+    name: str
+    ok: bool
+    what: str
+    remedy: str = ""
+
+
+def check(settings: Settings) -> list[Finding]:
+    """Return what was found, in the order people should mend it."""
+    return [
+        _python(),
+        _engine(settings),
+        _disk(settings),
+        _open_files(),
+        *_names(settings),
+        _data_plane(settings),
+        *_overlays(settings),
+        *_node(settings),
+        *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
+    ]
+
+
+def _python() -> Finding:
+    version = ".".join(map(str, sys.version_info[:3]))
+    return Finding("python", sys.version_info >= (3, 11), version, "install Python 3.11 or newer")
+
+
+def _engine(settings: Settings) -> Finding:
+    try:
+        return Finding("docker", ok=True, what=engine_version(settings.docker_host))
+    except SwarmPyError as error:
+        remedy = error.remedy or "start it: systemctl start docker"
+        return Finding("docker", ok=False, what=error.message, remedy=remedy)
+
+
+def _disk(settings: Settings) -> Finding:
+    place = settings.state_dir
+    while not place.exists():
+        place = place.parent
+    free = shutil.disk_usage(place).free
+    return Finding(
+        "disk",
+        free >= FREE_BYTES_MIN,
+        f"{free / (1 << 30):.1f} GiB free at {place}",
+        "make room: writes are refused when the disk is full",
+    )
+
+
+def _open_files() -> Finding:
+    import resource  # noqa: PLC0415  Linux and macOS only
+
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return Finding("open files", hard >= FILES_MIN, f"limit {hard}", "raise it: ulimit -n 65536")
+
+
+def _names(settings: Settings) -> Iterator[Finding]:
+    """Yield whether a name server could answer on a network's gateway."""
+    if settings.runtime == "process":
+        return
+    for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+        with socket.socket(type=kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            try:
+                probe.bind((SPARE_ADDRESS, DNS_PORT))
+            except OSError as error:
+                yield Finding("names", ok=False, what=f"port {DNS_PORT}: {error.strerror}",
+                              remedy=NAMES_REMEDY)  # fmt: skip
+                return
+    yield Finding("names", ok=True, what=f"port {DNS_PORT} of networks' gateways is free")
+
+
+def _data_plane(settings: Settings) -> Finding:
+    if is_member(settings.state_dir):
+        settings = load(settings.state_dir, LocalDisk())
+    if there := written_by(settings.state_dir):
+        return Finding("data plane", ok=True, what=f"{there}: this node's rules are in the kernel")
+    try:
+        choice = choose(settings)
+    except SwarmPyError as error:
+        return Finding("data plane", ok=False, what=error.message, remedy=error.remedy)
+    return Finding("data plane", ok=True, what=f"{choice.name}: {choice.why}")
+
+
+def _overlays(settings: Settings) -> Iterator[Finding]:
+    if needs_overlays(settings):
+        why = why_unable(settings)
+        remedy = "containers reach only those of their own node until then: docs/guides/networks.md"
+        yield Finding("overlay", ok=not why, what=why or "VXLAN", remedy=remedy)
+        if not why:
+            words = encryption()
+            yield Finding(
+                "encryption",
+                ok=bool(words),
+                what=words or "the kernel has neither WireGuard nor /dev/net/tun",
+                remedy="modprobe wireguard, or modprobe tun; encrypted networks are refused here",
+            )
+            why = isolation_fault()
+            yield Finding(
+                "isolation",
+                ok=not why,
+                what=why or "nftables",
+                remedy="install nftables (apt install nftables); until then networks are kept "
+                "apart by the engine's own rules, which by default are for IPv4 alone",
+            )
+
+
+def _node(settings: Settings) -> Iterator[Finding]:
+    if not is_member(settings.state_dir):
+        yield from _ports(settings)
+        yield Finding("node", ok=True, what="in no swarm yet; swarmpy init or swarmpy join")
+        return
+    settings = load(settings.state_dir, LocalDisk())
+    daemon = _daemon(settings)
+    yield daemon
+    yield from _addresses(settings)
+    readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
+    yield _certificate(settings)
+    yield from readiness
+    for reason in incompatibilities(settings.socket_path) if daemon.ok else ():
+        yield Finding("versions", ok=False, what=reason, remedy=UPGRADE_REMEDY)
+
+
+def _addresses(settings: Settings) -> Iterator[Finding]:
+    conditions = list(address_conditions(settings))
+    for one in conditions:
+        yield Finding("address", ok=False, what=one.message, remedy=one.remedy)
+    if not conditions:
+        address = settings.advertise_address
+        nat = "is not on this host, which is right only behind NAT"
+        where = "is on this host" if is_on_host(address) else nat
+        yield Finding("address", ok=True, what=f"{address} {where}")
+
+
+def _readiness(settings: Settings) -> Iterator[Finding]:
+    """Yield the conditions that the daemon reports, except those that `_addresses` covers."""
+    status = wait_until_ready(settings, SETTLE_S)
+    if status is None:
+        what = "unknown: the daemon runs an older version that does not report it"
+        yield Finding("ready", ok=True, what=what)
+    elif status.ready:
+        yield Finding("ready", ok=True, what="connected to the leader")
+    else:
+        for one in status.conditions:
+            if one.reason != Reason.ADDRESS_CHANGED:
+                what = f"{one.reason}: {one.message}"
+                yield Finding("ready", ok=False, what=what, remedy=one.remedy)
+
+
+def _ports(settings: Settings) -> Iterator[Finding]:
+    for port in settings.tcp_ports:
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((settings.listen_address, port))
+            except OSError as error:
+                yield Finding(f"port {port}", ok=False, what=str(error.strerror),
+                              remedy="stop what uses it, or choose another port")  # fmt: skip
+            else:
+                yield Finding(f"port {port}", ok=True, what="free")
+
+
+def _daemon(settings: Settings) -> Finding:
+    if answers(settings.socket_path):
+        if _is_locked(settings):
+            return Finding("daemon", ok=False, what="is locked", remedy="swarmpy unlock")
+        return Finding("daemon", ok=True, what=f"answers on {settings.socket_path}")
+    pid = running_pid(settings.state_dir)
+    remedy = "read " + (
+        "journalctl -u swarmpy" if systemd.runs() else str(settings.state_dir / "daemon.log")
+    )
+    what = f"process {pid} does not answer" if pid else "does not run"
+    return Finding("daemon", ok=False, what=what, remedy=remedy)
+
+
+def _is_locked(settings: Settings) -> bool:
+    try:
+        return LocalClient(settings.socket_path).lock() != LOCK_KIND_NONE
+    except SwarmPyError:
+        return False
+
+
+def _certificate(settings: Settings) -> Finding:
+    try:
+        identity = StoredIdentity.load(LocalDisk(), settings.state_dir)
+    except SwarmPyError as error:
+        return Finding("certificate", ok=False, what=error.message, remedy=error.remedy)
+    if identity is None:
+        return Finding("certificate", ok=False, what="is missing", remedy="join again")
+    if not identity.is_valid_at(time.time()):
+        return Finding(
+            "certificate",
+            ok=False,
+            what=validity_problem(identity, time.time()),
+            remedy="check the clock; swarmpy start renews the certificate or reports why it cannot",
+        )
+    left_s = identity.expires_at_s - time.time()
+    return Finding(
+        "certificate",
+        left_s > EXPIRES_SOON_S,
+        f"node {identity.node_id}, {left_s / 86400:.0f} days left",
+        "the node renews it while it reaches a manager: check the daemon's log",
+    )

@@ -1,0 +1,45 @@
+"""Waits for the daemon of this machine to report that its node is ready."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from swarmpy.client.local import LocalClient
+from swarmpy.daemon import systemd
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.supervise import log_file
+from swarmpy.errors import TimedOut, Unavailable
+from swarmpy.pb.local_pb2 import GetStatusResponse
+
+POLL_S = 0.2
+
+
+def wait_until_ready(
+    settings: Settings,
+    timeout_s: float,
+    on_waiting: Callable[[GetStatusResponse], None] = lambda _status: None,
+) -> GetStatusResponse | None:
+    """Return the status once the node is ready, needs an operator, or the time is up.
+
+    Returns None if the daemon is too old to report a status.
+    """
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        status = _status(settings)
+        if status is None or status.ready or any(one.needs_operator for one in status.conditions):
+            return status
+        if time.monotonic() >= deadline_s:
+            return status
+        on_waiting(status)
+        time.sleep(POLL_S)
+
+
+def _status(settings: Settings) -> GetStatusResponse | None:
+    try:
+        return LocalClient(settings.socket_path).status()
+    except (Unavailable, TimedOut):  # also for a moment after an unlock or a change of role
+        where = "journalctl -u swarmpy" if systemd.runs() else log_file(settings.state_dir)
+        silent = condition(Reason.STARTING, "the daemon does not answer", f"read {where}")
+        return GetStatusResponse(conditions=[silent])

@@ -1,0 +1,124 @@
+"""Collects the conditions that keep a node from being ready, and logs them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+
+import structlog
+
+from swarmpy.agent.session_state import SessionState
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.errors import SwarmPyError
+from swarmpy.interfaces import Clock, Runtime
+from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
+
+log = structlog.get_logger()
+
+CHECK_S = 2.0
+WARN_AFTER_S = 60.0
+"""A condition that may clear by itself is logged once it has lasted this long."""
+WARN_EVERY_S = 300.0
+
+Source = Callable[[], Iterable[NodeCondition]]
+
+
+class NodeStatus:
+    """Asks the node's components on demand, so a resolved condition is never reported."""
+
+    def __init__(self, clock: Clock, sources: Iterable[Source]) -> None:
+        """`sources` are the local causes; the agent's session is judged after them."""
+        self._clock = clock
+        self._sources = list(sources)
+        self._session: SessionState | None = None
+        self._runtime: Runtime | None = None
+        self._warn_at_s: dict[str, float] = {}
+        """By reason, for the conditions that were present at the last check."""
+        self._warned: set[str] = set()
+
+    @contextmanager
+    def including(self, source: Source) -> Iterator[None]:
+        """Report the conditions of a component for as long as it runs."""
+        self._sources.append(source)
+        try:
+            yield
+        finally:
+            self._sources.remove(source)
+
+    def watch_agent(self, session: SessionState, runtime: Runtime) -> None:
+        self._session, self._runtime = session, runtime
+
+    def forget_agent(self) -> None:
+        """Stop asking the runtime, which is about to be closed."""
+        self._session = self._runtime = None
+
+    async def get(self) -> GetStatusResponse:
+        """Return the node's readiness. Takes a few seconds if the engine hangs."""
+        engine = await self._engine()
+        found = self._collect(engine)
+        return GetStatusResponse(ready=not found, conditions=found)
+
+    async def run(self) -> None:
+        """Log conditions until cancelled."""
+        while True:
+            # The agent logs an unavailable engine itself; ask only when it may be the cause.
+            is_connected = self._session is not None and self._session.is_connected
+            self._log(self._collect([] if is_connected else await self._engine()))
+            await self._clock.sleep(CHECK_S)
+
+    def _collect(self, engine: list[NodeCondition]) -> list[NodeCondition]:
+        found = [one for source in self._sources for one in source()] + engine
+        if self._session is None:
+            return found or [condition(Reason.STARTING, "the daemon is starting")]
+        # A local cause explains a missing session better than a hint at the network does.
+        session = session_conditions(self._session)
+        return found + [one for one in session if one.needs_operator or not found]
+
+    async def _engine(self) -> list[NodeCondition]:
+        try:
+            if self._runtime is not None:
+                await self._runtime.check()
+        except SwarmPyError as error:
+            return [condition(Reason.ENGINE_UNAVAILABLE, error.message, error.remedy)]
+        return []
+
+    def _log(self, conditions: list[NodeCondition]) -> None:
+        now_s = self._clock.monotonic()
+        present = {one.reason for one in conditions}
+        for reason in self._warn_at_s.keys() - present:
+            del self._warn_at_s[reason]
+            if reason in self._warned:
+                self._warned.remove(reason)
+                log.info("node_condition_cleared", reason=reason)
+        for one in conditions:
+            warn_at_s = self._warn_at_s.setdefault(one.reason, now_s + WARN_AFTER_S)
+            if now_s >= warn_at_s or (one.needs_operator and one.reason not in self._warned):
+                self._warn_at_s[one.reason] = now_s + WARN_EVERY_S
+                self._warned.add(one.reason)
+                log.warning(
+                    "node_not_ready", reason=one.reason, message=one.message, remedy=one.remedy
+                )
+
+
+def session_conditions(session: SessionState) -> Iterator[NodeCondition]:
+    """Yield why the agent has no session, if it has none."""
+    if session.is_connected:
+        return
+    if (refusal := session.refusal) is not None:
+        yield condition(
+            Reason.SESSION_REFUSED, refusal.message, refusal.remedy, needs_operator=True
+        )
+    elif session.has_no_leader:
+        yield condition(
+            Reason.NO_LEADER,
+            "the managers have no leader",
+            "start a majority of the managers, and unlock them if autolock is on",
+        )
+    else:
+        tried = f" (tried {', '.join(sorted(session.failures))})" if session.failures else ""
+        yield condition(
+            Reason.MANAGER_UNREACHABLE,
+            f"the leader has not answered{tried}",
+            "start the managers and check that their API port is reachable; if their addresses "
+            "have changed: swarmpy start --manager ADDRESS",
+        )

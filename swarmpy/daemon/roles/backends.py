@@ -1,0 +1,66 @@
+"""Chooses how a node takes part in overlay networks."""
+
+from __future__ import annotations
+
+import ipaddress
+import sys
+from pathlib import Path
+
+from swarmpy.daemon.settings import Settings
+from swarmpy.dataplane.overlay.engine_bridges import EngineBridges
+from swarmpy.interfaces import Clock, Overlay
+
+CAP_NET_ADMIN = 12
+"""Its bit, as linux/capability.h counts."""
+
+
+def make_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
+    """Return VXLAN where this node can make it. Blocks: the kernel is asked.
+
+    Nodes on loopback addresses are on one machine and share its engine, whose own bridges all
+    their containers can be on. Processes have no networks of their own.
+    """
+    if not needs_overlays(settings):
+        return EngineBridges()
+    why = why_unable(settings)
+    if why:
+        return EngineBridges(why)
+    from swarmpy.dataplane.overlay.tunnel import Tunnel  # noqa: PLC0415  Linux only
+    from swarmpy.dataplane.overlay.vxlan import VxlanOverlay  # noqa: PLC0415
+
+    address = settings.data_address or settings.advertise_address
+    return VxlanOverlay(node_id, address, clock, Tunnel(node_id, address))
+
+
+def needs_overlays(settings: Settings) -> bool:
+    """Say whether containers of this node are on networks that other machines are on, too."""
+    address = settings.data_address or settings.advertise_address
+    return settings.runtime != "process" and not ipaddress.ip_address(address).is_loopback
+
+
+def why_unable(settings: Settings) -> str:
+    """Return why a node with a Docker Engine can make no overlay; "" when it can."""
+    if sys.platform != "linux":
+        return "overlays need Linux"
+    if settings.docker_host and not settings.docker_host.startswith("unix://"):
+        return f"its engine is on another machine ({settings.docker_host})"
+    if not _may_make_interfaces():
+        return "the daemon has no CAP_NET_ADMIN: run it as root"
+    from swarmpy.dataplane.overlay.probe import vxlan_fault  # noqa: PLC0415  Linux only
+
+    return vxlan_fault()
+
+
+def encryption() -> str:
+    """Return what would encrypt overlays on this machine, which can make some; "" for nothing."""
+    from swarmpy.dataplane.overlay.wireguard import CARRIERS, best_of  # noqa: PLC0415  Linux only
+
+    best = best_of(CARRIERS)
+    return best.words if best is not None else ""
+
+
+def _may_make_interfaces() -> bool:
+    for line in Path("/proc/self/status").read_text().splitlines():
+        if line.startswith("CapEff:"):
+            return bool(int(line.split()[1], 16) >> CAP_NET_ADMIN & 1)
+    return False

@@ -1,0 +1,305 @@
+"""Puts a manager together: cluster port, Raft, store, API. Runs while its node is a manager."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import socket
+from collections.abc import Callable, Iterator
+
+import grpc
+import structlog
+
+from swarmpy.core.cluster.keyring import KEY_BYTES
+from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.status import NodeStatus
+from swarmpy.daemon.first import Founding
+from swarmpy.daemon.keys.data_key_file import RaftKeys
+from swarmpy.daemon.keys.rewrap import KeyDuty
+from swarmpy.daemon.keys.self_signing import sign_from_log
+from swarmpy.daemon.known_managers import KnownManagers, host_of
+from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreAtHome
+from swarmpy.daemon.roles.gossip import GossipPart, tell_of_managers
+from swarmpy.daemon.roles.kubernetes_port import serve_kubernetes
+from swarmpy.daemon.roles.local_service import NotLocked, serve_lock
+from swarmpy.daemon.roles.raft_port import RaftPort
+from swarmpy.daemon.roles.threads import SideLoop
+from swarmpy.daemon.settings import Settings
+from swarmpy.dataplane.overlay.lan import read_subnets
+from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock, Disk
+from swarmpy.manager.bootstrap import bootstrap_cluster
+from swarmpy.manager.manager import Manager
+from swarmpy.observe.audit_log import AuditLog
+from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
+from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
+from swarmpy.raft.node import RaftNode
+from swarmpy.raft.storage.offline import Offline
+from swarmpy.raft.storage.sealing import Sealing
+from swarmpy.raft.transport.tls_network import TlsPeerNetwork
+from swarmpy.rpc.address import join_address
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
+from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
+from swarmpy.rpc.streams import on_streams
+from swarmpy.runtime.docker.images import DockerImageResolver
+from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.security.sealed import Seal
+from swarmpy.store.store import Store
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+STOP_GRACE_S = 1.0
+HAND_OVER_S = 2.0
+RETRY_S = 0.5
+ADDRESS_CHECK_S = 2.0
+CALL_TIMEOUT_S = 10.0
+
+
+class ManagerPart:
+    """One manager, from its first bind to its last close."""
+
+    def __init__(  # noqa: PLR0913, PLR0917  it takes what it needs
+        self,
+        settings: Settings,
+        identity: Callable[[], NodeIdentity],
+        transport: GrpcTransport,
+        disk: Disk,
+        clock: Clock,
+        known: KnownManagers,
+        keys: RaftKeys,
+        seal: Seal,
+        gossip: GossipPart,
+        status: NodeStatus,
+    ) -> None:
+        self._settings = settings
+        self._disk = disk
+        self._transport = transport
+        self._clock = clock
+        self._identity = identity
+        self._known = known
+        self._keys = keys
+        self._seal = seal
+        self._neighbours = gossip.neighbours
+        self._node_status = status
+        self._removed_ids = frozenset(gossip.removed_node_ids)
+        """Replaced as a whole, because Raft's thread reads it."""
+        self._node_id = identity().node_id
+        rng = random.SystemRandom()
+        ids = IdSource(rng)
+        self._port = ClusterPort(identity)
+        self._store = Store(clock, ids)
+        self._side = SideLoop("raft")
+        self._sealing = Sealing(identity().cluster_id, keys.keys, rng)
+        raft_port = RaftPort(self._port, lambda: self._removed_ids, self._other_hosts)
+        self._network = TlsPeerNetwork(self._node_id, raft_port, clock)
+        self._node = RaftNode(
+            self._node_id,
+            StoreAtHome(self._store, self._side),
+            self._network,
+            disk,
+            settings.raft_dir,
+            clock,
+            rng,
+            self._sealing,
+            hostname=settings.hostname or socket.gethostname(),
+        )
+        self._raft = ConsensusThread(self._node, self._side)
+        self._store.connect(self._raft.propose)
+        self._images = DockerImageResolver(settings.docker_host)
+        self._audit = AuditLog(settings.state_dir / "audit")
+        self._manager = Manager(
+            store=self._store,
+            consensus=self._raft,
+            transport=transport,
+            clock=clock,
+            ids=ids,
+            rng=rng,
+            neighbours=self._neighbours,
+            at_home=self._side.run_at_home,
+            images=None if settings.runtime == "process" else self._images,
+            audit=self._audit,
+        )
+        self._port.register(
+            JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
+        )
+
+    async def sign_locally(self, identity: NodeIdentity) -> NodeIdentity:
+        """Return a new identity signed with the stored CA key. Raises as `sign_from_log`."""
+        offline = Offline(self._disk, self._settings.raft_dir, self._clock, self._sealing)
+        return await asyncio.to_thread(sign_from_log, offline, identity, self._clock.now())
+
+    async def run(self) -> None:
+        """Be a manager until cancelled; the lead is handed over first, when there is one."""
+        settings = self._settings
+        founding = Founding.load(self._disk, settings.state_dir, self._seal)
+        self._port.bind(join_address(settings.listen_address, settings.cluster_port))
+        try:
+            async with self._side.running():
+                await self._take_part(founding)
+        finally:
+            self._port.close()
+            self._audit.close()
+            self._images.close()
+
+    async def _take_part(self, founding: Founding | None) -> None:
+        settings = self._settings
+        first = {self._node_id: settings.raft_address} if founding is not None else None
+        try:
+            await self._side.run(self._node.start(first))
+            api = join_address(settings.listen_address, settings.api_port)
+            server = await self._transport.serve(api, self._manager.register)
+            with self._node_status.including(self._conditions):
+                local = await serve_local(settings.socket_path, self._register_local)
+                try:
+                    await self._run_parts(founding)
+                finally:
+                    await local.stop(STOP_GRACE_S)
+                    await server.stop(STOP_GRACE_S)
+        finally:
+            await self._side.run(self._node.close())
+
+    def _register_local(self, server: grpc.aio.Server) -> None:
+        self._manager.register(server)
+        serve_lock(server, NotLocked(), self._node_status)
+
+    def _conditions(self) -> Iterator[NodeCondition]:
+        members, address = self._raft.members(), self._settings.raft_address
+        if self._node_id not in members:
+            yield condition(
+                Reason.NOT_IN_QUORUM,
+                "this manager has not been added to the Raft quorum yet",
+                f"check that there is a leader, and that it can reach {address}",
+            )
+        elif self._raft.leadership.leader_id is None:
+            error = NoLeader.counted(len(self._raft.reachable()), len(members))
+            yield condition(
+                Reason.NO_LEADER,
+                error.message,
+                "start the other managers, and unlock them if autolock is on; if their addresses "
+                "have changed: swarmpy start --manager ADDRESS",
+            )
+        elif self._has_moved():
+            yield condition(
+                Reason.NOT_IN_QUORUM,
+                f"the Raft quorum still lists this manager at {members[self._node_id]}",
+                "check that this node can reach the leader's API port",
+            )
+
+    def _other_hosts(self) -> list[str]:
+        """Return the managers' hosts that the Raft membership does not list."""
+        listed = {self._settings.advertise_address, *map(host_of, self._raft.members().values())}
+        return [host for host in self._known.hosts() if host not in listed]
+
+    async def _follow_removals(self) -> None:
+        async for _ in self._store.watch(("clusters",)):
+            for cluster in self._store.view.clusters:
+                self._removed_ids = self._removed_ids.union(cluster.removed_node_ids)
+
+    async def _run_parts(self, founding: Founding | None) -> None:
+        async with TaskGroup() as group:
+            group.create_task(self._side.run(self._port.run()), name="cluster port")
+            group.create_task(self._side.run(self._network.run()), name="raft network")
+            raft = group.create_task(self._raft.run(), name="raft")
+            manager = group.create_task(self._manager.run(), name="manager")
+            duty = KeyDuty(self._store, self._keys, self._sealing, self._clock)
+            group.create_task(duty.run(), name="keys")
+            group.create_task(self._enter(founding), name="enter")
+            group.create_task(self._follow_removals(), name="removals")
+            telling = tell_of_managers(self._neighbours, self._raft, self._settings.api_address)
+            group.create_task(telling, name="gossip")
+            kubernetes = serve_kubernetes(
+                self._settings, self._identity, self._clock, self._manager.record
+            )
+            group.create_task(kubernetes, name="kubernetes")
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                await self._hand_over()
+                manager.cancel()
+                await asyncio.wait([manager])
+                raft.cancel()
+                raise
+
+    async def _hand_over(self) -> None:
+        """Let another manager lead before this one goes, so that nobody waits for an election."""
+        if not self._raft.leadership.is_self or len(self._raft.members()) == 1:
+            return
+        try:
+            async with asyncio.timeout(HAND_OVER_S):
+                await self._raft.transfer_leadership()
+        except (SwarmPyError, TimeoutError) as error:
+            log.warning("leadership_not_handed_over", error=str(error))
+
+    # Entering the swarm
+
+    async def _enter(self, founding: Founding | None) -> None:
+        """Found the swarm or become a member, then keep this member's address up to date."""
+        if founding is not None:
+            await self._found(founding)
+        while self._node_id not in self._raft.members():
+            await self._ask_to_join()
+            await self._clock.sleep(RETRY_S)
+        while True:
+            if self._has_moved() and self._raft.leadership.leader_id is not None:
+                await self._ask_to_join()
+            await self._clock.sleep(RETRY_S if self._has_moved() else ADDRESS_CHECK_S)
+
+    def _has_moved(self) -> bool:
+        return self._raft.members().get(self._node_id) not in {None, self._settings.raft_address}
+
+    async def _found(self, founding: Founding) -> None:
+        async for leadership in self._raft.watch_leadership():
+            if leadership.is_self:
+                break
+        if not len(self._store.view.clusters):
+            await bootstrap_cluster(
+                self._store,
+                founding.authority,
+                cluster_id=founding.cluster_id,
+                node_id=self._node_id,
+                hello=Hello(
+                    address=self._settings.advertise_address,
+                    manager=self._status(),
+                    description=NodeDescription(subnets=await asyncio.to_thread(read_subnets)),
+                ),
+                gossip_key=random.SystemRandom().randbytes(KEY_BYTES),
+                now_ms=int(self._clock.now() * 1000),
+                unlock_key=founding.unlock_key,
+                settings=founding.settings,
+            )
+        Founding.forget(self._disk, self._settings.state_dir)
+
+    async def _ask_to_join(self) -> None:
+        """Ask the leader to list this manager at its address; try each known manager once.
+
+        This manager is asked first: it leads, or may know the leader's current address.
+        """
+        untried, tried = [self._settings.api_address, *self._known.api_addresses()], {""}
+        while untried:
+            address = untried.pop(0)
+            if address in tried:
+                continue
+            tried.add(address)
+            channel: grpc.aio.Channel = self._transport.channel(address)
+            try:
+                with errors_from_the_wire():
+                    stub = DispatcherStub(channel)
+                    request = JoinQuorumRequest(manager=self._status())
+                    await stub.JoinQuorum(request, timeout=CALL_TIMEOUT_S)
+                    return
+            except NotLeader as error:
+                untried.insert(0, error.leader)
+            except SwarmPyError as error:
+                log.info("quorum_not_joined_yet", manager=address, error=str(error))
+            finally:
+                await channel.close(None)
+
+    def _status(self) -> ManagerStatus:
+        return ManagerStatus(
+            raft_address=self._settings.raft_address, api_address=self._settings.api_address
+        )

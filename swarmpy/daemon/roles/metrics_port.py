@@ -1,0 +1,41 @@
+"""Answers Prometheus, on this machine alone."""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+from prometheus_client import start_http_server
+
+from swarmpy.ingress.metrics import IngressMetrics
+from swarmpy.interfaces import Ingress
+from swarmpy.observe.metrics import REGISTRY
+
+log = structlog.get_logger()
+
+HOST = "127.0.0.1"
+
+
+async def serve_metrics(port: int, ingress: Ingress | None) -> None:
+    """Serve what this node counts until cancelled, with what its router does, if it has one.
+
+    Without a port nobody asks, and nothing is served.
+    """
+    if not port:
+        return
+    collector = ingress and IngressMetrics(ingress, asyncio.get_running_loop())
+    if collector:
+        REGISTRY.register(collector)
+    try:
+        server, thread = start_http_server(port, HOST, REGISTRY)
+    except OSError as error:
+        log.warning("metrics_port_not_opened", port=port, error=str(error))
+        return
+    try:
+        await asyncio.Event().wait()
+    finally:
+        server.shutdown()
+        server.server_close()
+        thread.join()
+        if collector:
+            REGISTRY.unregister(collector)

@@ -1,0 +1,233 @@
+"""The way between nodes for what clients send, with the clients' own addresses.
+
+```
+client ─▶ the node that was asked ══ VXLAN ══▶ the task's node ─▶ task
+client ◀─ the node that was asked ◀══ VXLAN ══ the task's node ◀─ task
+```
+
+To each other node leads a table of routes of its own, for packets with its mark (`node_marks.py`).
+The tunnels for task ports (`overlay/task_ports.py`) are built the same way.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from pyroute2 import IPRoute
+from pyroute2.netlink.exceptions import NetlinkError
+from pyroute2.netlink.rtnl import rt_scope
+from pyroute2.netlink.rtnl.ndmsg import NTF_SELF, NUD_NOARP, NUD_PERMANENT
+
+from swarmpy.core.network.overlay import mac_of
+from swarmpy.dataplane.nftables.node_marks import mark_of
+from swarmpy.dataplane.nftables.routes import mtu_of, refusals, set_sysctl
+from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
+from swarmpy.dataplane.overlay.difference import OVERHEAD_BYTES, VXLAN_PORT
+from swarmpy.dataplane.overlay.echo import echo
+from swarmpy.dataplane.overlay.namespace import inside, place_of
+
+END: Final = "169.254.83.83"
+"""The tunnel's, on every node: the kernel trusts no interface without an address."""
+MTU_BYTES: Final = 1500
+"""Where no interface says another one."""
+INVERTED: Final = 0x2
+"""FIB_RULE_INVERT of linux/fib_rules.h."""
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """One VXLAN device between nodes, and the routing rules that lead into it."""
+
+    interface: str
+    vxlan_id: int
+    """Those of networks begin at 4097."""
+    mark: int
+    """The bit that is set in the marks of its packets."""
+    priority: int
+    """The first of three rule priorities. Packets without `mark` jump from the first to the last;
+    the rules for nodes are in between."""
+
+
+CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 8300)
+
+
+class Ways:
+    """Used by one thread. Every method may raise Unavailable."""
+
+    def __init__(
+        self,
+        address: str,
+        device: Device = CLIENTS,
+        underlay: str | None = None,
+        underlay_overhead_bytes: int = 0,
+    ) -> None:
+        """`address` is where other nodes send frames. `underlay` is the network namespace that
+        frames leave from, if it is not this thread's.
+        """
+        self._address = address
+        self._device = device
+        self._underlay = underlay
+        self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
+        self._sparing, self._leading, self._beyond = range(device.priority, device.priority + 3)
+        self._netlink = IPRoute()
+
+    def close(self) -> None:
+        """Leave everything as it is."""
+        self._netlink.close()
+
+    def open(self) -> int:
+        """Have this end of the tunnel; return the number of its interface. What an earlier daemon
+        made of it stays, unless the node had another address then.
+        """
+        if (index := self._tunnel()) and self._has_own_address(index):
+            return index
+        self.remove()
+        name = self._device.interface
+        with refusals():
+            mtu_bytes = (mtu_of(self._netlink, self._address) or MTU_BYTES) - self._overhead_bytes
+            # A VXLAN device sends and receives in the namespace where it was created.
+            with place_of(None).open() as here, inside(self._underlay), IPRoute() as netlink:
+                netlink.link(
+                    "add",
+                    ifname=name,
+                    kind="vxlan",
+                    address=mac_of(self._address),
+                    mtu=mtu_bytes,
+                    vxlan_id=self._device.vxlan_id,
+                    vxlan_port=VXLAN_PORT,
+                    vxlan_local=self._address,
+                    vxlan_learning=False,
+                    **({"net_ns_fd": here.fileno()} if self._underlay else {}),
+                )
+            set_sysctl(f"ipv6/conf/{name}/disable_ipv6", "1")
+            set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
+            index = self._tunnel()
+            self._netlink.addr(
+                "add", index=index, address=END, prefixlen=32, scope=rt_scope["link"]
+            )
+            self._netlink.link("set", index=index, state="up")
+        return index
+
+    def lead_to(
+        self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
+    ) -> None:
+        """Have a way to exactly these, whatever others removed. Frames for a node go to its entry
+        in `data_addresses`, by default to its own address.
+
+        Without any there are no rules: the first one makes each packet's way longer to find.
+        """
+        index = self.open()
+        ends = {node: (data_addresses or {}).get(node, node) for node in nodes}
+        with refusals():
+            there = self._reached(index)
+            for node in there.keys() - ends.keys():
+                self._forget(index, node, there[node])
+            for node, end in ends.items():
+                if there.get(node) != mac_of(end):
+                    # Half of it may be there.
+                    self._forget(index, node, there.get(node, mac_of(end)))
+                    self._lead_to(index, node, end)
+            if nodes:
+                self._spare_others()
+            else:
+                self._remove_rules()
+
+    def remove(self) -> None:
+        """Leave nothing."""
+        with refusals():
+            self._remove_rules()
+            if index := self._tunnel():
+                self._netlink.link("del", index=index)
+
+    def _tunnel(self) -> int:
+        """Return the number of its interface; 0 without."""
+        return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
+
+    def _has_own_address(self, index: int) -> bool:
+        """Return whether the interface was made for this address, which its MAC is derived from."""
+        with refusals():
+            links = self._netlink.get_links(index)
+        return any(link.get_attr("IFLA_ADDRESS") == mac_of(self._address) for link in links)
+
+    def _spare_others(self) -> None:
+        """Let packets without a mark of ours pass the rules at once."""
+        there = self._priorities()
+        if self._beyond not in there:
+            self._netlink.rule("add", priority=self._beyond, action="FR_ACT_NOP")
+        if self._sparing not in there:
+            self._netlink.rule(
+                "add",
+                priority=self._sparing,
+                action="FR_ACT_GOTO",
+                goto=self._beyond,
+                flags=INVERTED,
+                fwmark=self._device.mark,
+                fwmask=self._device.mark,
+            )
+
+    def _remove_rules(self) -> None:
+        for priority in self._priorities():
+            self._netlink.rule("del", priority=priority)
+
+    def _priorities(self) -> list[int]:
+        """Return those of our rules that are there."""
+        rules = self._netlink.get_rules(family=socket.AF_INET)
+        held = [rule.get_attr("FRA_PRIORITY") for rule in rules]
+        return [one for one in held if one in {self._sparing, self._leading, self._beyond}]
+
+    def _reached(self, index: int) -> dict[str, str]:
+        """Return the MAC address of each node that has a route."""
+        marks = {
+            rule.get_attr("FRA_FWMARK")
+            for rule in self._netlink.get_rules(family=socket.AF_INET)
+            if rule.get_attr("FRA_PRIORITY") == self._leading
+        }
+        known = {
+            str(one.get_attr("NDA_DST")): str(one.get_attr("NDA_LLADDR"))
+            for one in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
+            if one["state"] & NUD_PERMANENT
+        }
+        return {node: mac for node, mac in known.items() if self._mark_of(node) in marks}
+
+    def _lead_to(self, index: int, node: str, end: str) -> None:
+        mac, mark = mac_of(end), self._mark_of(node)
+        fixed = NUD_PERMANENT | NUD_NOARP
+        self._netlink.fdb(
+            "replace", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF, state=fixed
+        )
+        self._netlink.neigh("replace", ifindex=index, dst=node, lladdr=mac, state=NUD_PERMANENT)
+        self._netlink.route(
+            "replace", dst="0.0.0.0/0", gateway=node, oif=index, table=mark, flags=["onlink"]
+        )
+        self._netlink.rule("add", **self._rule(mark))
+
+    def _forget(self, index: int, node: str, mac: str) -> None:
+        mark = self._mark_of(node)
+        end = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
+        with contextlib.suppress(NetlinkError):
+            self._netlink.rule("del", **self._rule(mark))
+        with contextlib.suppress(NetlinkError):
+            self._netlink.neigh("del", ifindex=index, dst=node)
+        with contextlib.suppress(NetlinkError):
+            self._netlink.fdb("del", ifindex=index, lladdr=mac, dst=end, flags=NTF_SELF)
+        self._netlink.flush_routes(table=mark)
+
+    def _mark_of(self, node: str) -> int:
+        return mark_of(node, self._device.mark)
+
+    def _rule(self, mark: int) -> Mapping[str, int]:
+        """Return the rule for a node: the kernel removes one that is described as it was added."""
+        mask = self._device.mark | NODE_BITS
+        return {"priority": self._leading, "table": mark, "fwmark": mark, "fwmask": mask}
+
+
+def try_nodes(nodes: Collection[str]) -> dict[str, float | None]:
+    """Return how long each takes to answer a packet of full size, in seconds. Raises as `Ways`."""
+    with refusals(), IPRoute() as netlink:
+        mtu = next((link.get_attr("IFLA_MTU") for link in netlink.get_links(ifname=TUNNEL)), 0)
+    took = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}
+    return {node: took.get(node) for node in nodes}

@@ -1,0 +1,126 @@
+"""Finds the end of a chunked body while it passes, whatever pieces it comes in.
+
+    5;name=value CRLF hello CRLF 0 CRLF Trailer: value CRLF CRLF
+
+Every line break must be CR LF, and every size plain hexadecimal: where one server is lenient and
+the next is not, a request can hide within another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.lines import TOKEN, VALUE
+
+LINE_MAX_BYTES: Final = 4096
+TRAILERS_MAX: Final = 32
+SIZE_DIGITS_MAX: Final = 15
+_HEXADECIMAL: Final = b"0123456789abcdefABCDEF"
+_NEVER_TRAILERS: Final = frozenset(
+    {
+        b"authorization",
+        b"connection",
+        b"content-encoding",
+        b"content-length",
+        b"content-type",
+        b"cookie",
+        b"host",
+        b"set-cookie",
+        b"te",
+        b"trailer",
+        b"transfer-encoding",
+        b"upgrade",
+    }
+)
+"""They would change what was decided by the head (RFC 9110, 6.5.1)."""
+
+_SIZE: Final = 0
+_DATA: Final = 1
+_DATA_END: Final = 2
+_TRAILERS: Final = 3
+
+
+class Chunks:
+    """One chunked body."""
+
+    __slots__ = ("_left", "_line", "_state", "trailers")
+
+    def __init__(self) -> None:
+        self._state: int = _SIZE
+        self._left: int = 0
+        self._line: bytes = b""
+        """What came of a line that has not ended."""
+        self.trailers: list[bytes] = []
+
+    def end_in(self, data: bytes, start: int, payload: list[bytes] | None = None) -> int:
+        """Return where in `data` the body ends, -1 if later; what it carries goes to `payload`.
+
+        Raises Malformed.
+        """
+        at, size = start, len(data)
+        while at < size:
+            if self._state == _DATA:
+                took = min(self._left, size - at)
+                if payload is not None:
+                    payload.append(data[at : at + took])
+                at += took
+                self._left -= took
+                if not self._left:
+                    self._state = _DATA_END
+                continue
+            end = data.find(b"\n", at)
+            line = self._line + (data[at:] if end < 0 else data[at : end + 1])
+            if len(line) > LINE_MAX_BYTES:
+                raise Malformed("a chunk's line is too long")
+            if end < 0:
+                self._line = line
+                return -1
+            self._line = b""
+            at = end + 1
+            if self._ends_with(line):
+                return at
+        return -1
+
+    def _ends_with(self, line: bytes) -> bool:
+        """Take a whole line; say whether it is the last of the body."""
+        text = line[:-2]
+        if line[-2:] != b"\r\n" or text.translate(None, VALUE):
+            raise Malformed("a chunk's line does not end in CR LF, or has a control character")
+        if self._state == _SIZE:
+            self._begin(text)
+        elif self._state == _DATA_END:
+            if text:
+                raise Malformed("a chunk is longer than it says")
+            self._state = _SIZE
+        elif text:
+            self._add_trailer(text)
+        else:
+            return True
+        return False
+
+    def _begin(self, text: bytes) -> None:
+        digits = text.partition(b";")[0]
+        if not digits or digits.translate(None, _HEXADECIMAL) or len(digits) > SIZE_DIGITS_MAX:
+            raise Malformed("a chunk's size is not a hexadecimal number")
+        self._left = int(digits, 16)
+        self._state = _DATA if self._left else _TRAILERS
+
+    def _add_trailer(self, line: bytes) -> None:
+        name, colon, _ = line.partition(b":")
+        if not colon or not name or name.translate(None, TOKEN) or name.lower() in _NEVER_TRAILERS:
+            raise Malformed("a trailer is none that may come after a body")
+        if len(self.trailers) >= TRAILERS_MAX:
+            raise Malformed(f"more than {TRAILERS_MAX} trailers")
+        self.trailers.append(line)
+
+
+def chunk(data: bytes) -> bytes:
+    """Return data as one chunk; nothing is none, for an empty chunk would be the last."""
+    return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
+
+
+def last_chunk(trailers: Iterable[bytes] = ()) -> bytes:
+    """Return the end of a chunked body, with header lines after it."""
+    return b"0\r\n" + b"".join(line + b"\r\n" for line in trailers) + b"\r\n"

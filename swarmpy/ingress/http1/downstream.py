@@ -1,0 +1,268 @@
+"""A client that speaks HTTP/1.1: its requests one after the other, each with its answer."""
+
+from __future__ import annotations
+
+from socket import SocketType
+from typing import Final
+
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.filter import Reply
+from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.ingress.http1.rendition import Rendition
+from swarmpy.ingress.http1.request_parser import HEAD_MAX_BYTES, Inbound
+from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.http2.downstream import PREFACE, Http2Client
+from swarmpy.ingress.worker.connection import Connection
+from swarmpy.ingress.worker.exchange import Exchange
+from swarmpy.ingress.worker.front import IDLE_S, STALL_S
+from swarmpy.ingress.worker.loop import IN, NEVER
+from swarmpy.ingress.worker.page import page
+from swarmpy.ingress.worker.pool import ROOM_S
+from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.tls import TlsSession
+
+HEAD_S: Final = 10.0
+"""From the first byte of a head to its last: who takes longer only holds the place."""
+LINGER_S: Final = 2.0
+
+_HEAD: Final = 0
+_EXCHANGE: Final = 1
+_TUNNEL: Final = 2
+_ENDING: Final = 3
+"""What comes is not looked at any more."""
+
+
+class Client(Connection):
+    """Gives each request to an exchange, and what that has to show back to the client."""
+
+    __slots__ = ("_exchange", "_inbound", "_rendition", "_state", "router")
+
+    def __init__(
+        self, router: Router, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
+    ) -> None:
+        super().__init__(router.loop, sock, tls)
+        self.router = router
+        self.deadline = router.loop.now + HEAD_S
+        self._inbound = Inbound(forwarded)
+        self._state: int = _HEAD
+        self._exchange: Exchange | None = None
+        self._rendition: Rendition | None = None
+
+    # --- requests
+
+    def on_turn(self) -> None:
+        if self.is_closed or self._unsent is not None:
+            return
+        if self._state == _ENDING:
+            self._part()
+        elif self._state == _HEAD:
+            self._on_head(b"")  # the next request came with the last one
+
+    def on_data(self, data: bytes) -> None:
+        inbound = self._inbound
+        if self._state == _HEAD and self._unsent is None:
+            self._on_head(data)
+        elif self._state == _TUNNEL:
+            self._send_on(data)
+        elif self._state == _ENDING:
+            return
+        elif inbound.is_whole:  # the next request waits for the answer to this one
+            inbound.rest += data
+            self._read_ahead()
+        else:
+            self._on_body(data)
+
+    def _read_ahead(self) -> None:
+        self.read(more=len(self._inbound.rest) <= HEAD_MAX_BYTES)
+
+    def _on_head(self, data: bytes) -> None:
+        inbound = self._inbound
+        is_first = not inbound.rest
+        try:
+            request = inbound.request(data)
+            if request is None:
+                if is_first or not data:
+                    self.deadline = self.loop.now + HEAD_S
+                return
+            body = b"" if inbound.is_whole else inbound.body(b"")
+        except Malformed as wrong:
+            if is_first and data.startswith(PREFACE):
+                other = Http2Client(self.router, self._socket, inbound.forwarded, self.tls)
+                other.take_over(self)
+                other.on_data(data)
+            else:
+                self._refuse(wrong)
+            return
+        self._state = _EXCHANGE
+        self.deadline = NEVER
+        exchange = self._exchange = Exchange(self.router, request, self)
+        exchange.is_asked = inbound.is_whole
+        may_go_on = exchange.start(body)
+        if not (may_go_on and inbound.is_whole):
+            self._go_on(exchange, may_go_on=may_go_on)
+
+    def _on_body(self, data: bytes) -> None:
+        exchange = self._exchange
+        assert exchange is not None
+        try:
+            data = self._inbound.body(data)
+        except Malformed as wrong:
+            self._refuse(wrong)
+            return
+        exchange.is_asked = self._inbound.is_whole
+        self._go_on(exchange, may_go_on=exchange.more(data))
+
+    def _go_on(self, exchange: Exchange, *, may_go_on: bool) -> None:
+        """Wait for more of the request, for a task that has room, or for the answer."""
+        if self._exchange is not exchange:
+            return  # it is over already
+        if exchange.is_waiting:
+            self.deadline = self.loop.now + ROOM_S
+        elif exchange.is_asked:
+            if not self.has_unsent:
+                self.deadline = NEVER  # the task has one
+        else:
+            self.deadline = self.loop.now + STALL_S if may_go_on else NEVER
+        if not exchange.is_asked:
+            self.read(more=may_go_on)
+
+    def _send_on(self, data: bytes) -> None:
+        assert self._exchange is not None
+        if not self._exchange.more(data):
+            self.read(more=False)
+
+    def has_room(self) -> None:
+        """More of the request can be sent."""
+        if self._state == _TUNNEL:
+            self.read(more=True)
+        elif self._exchange is not None:
+            self._go_on(self._exchange, may_go_on=True)
+
+    # --- answers
+
+    def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
+        """Send the head of an answer and what came of its body; say whether more may come."""
+        inbound = self._inbound
+        if answer.status == 101:
+            self._state = _TUNNEL
+            self.deadline = NEVER
+            self.read(more=True)
+            if inbound.rest:
+                self._send_on(inbound.rest)
+                inbound.rest = b""
+            return self._sent(came)
+        if answer.status < 200:
+            return inbound.is_old or self._sent(came)
+        keeps = self._may_keep()
+        if keeps and not inbound.is_old and answer.goes_as_it_is(lines):
+            return self._sent(came)
+        shown = self._rendition = Rendition(answer, lines, keeps=keeps, is_old=inbound.is_old)
+        inbound.keeps = shown.keeps
+        return self._sent(shown.head + shown.body(came[answer.size :]))
+
+    def relay(self, data: bytes) -> bool:
+        """Send more of the body; say the same."""
+        return self._sent(data if self._rendition is None else self._rendition.body(data))
+
+    def sink(self) -> Connection | None:
+        """Return this connection if the body can go there as it is."""
+        is_changed = self._rendition is not None and self._rendition.changes_body
+        return None if is_changed or self.tls is not None else self
+
+    def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
+        """Send what the router itself answers; the exchange is over."""
+        inbound = self._inbound
+        inbound.keeps = self._may_keep()
+        self._sent(page(reply, request_id, has_body=has_body, keeps=inbound.keeps))
+        self.over(is_whole=True)
+
+    def _may_keep(self) -> bool:
+        inbound = self._inbound
+        return inbound.keeps and inbound.is_whole and not self.router.is_draining
+
+    def _sent(self, data: bytes) -> bool:
+        if self.write(data):
+            return True
+        self.deadline = self.loop.now + STALL_S
+        return False
+
+    def over(self, *, is_whole: bool) -> None:
+        """Take the next request, or none."""
+        self._exchange = None
+        self._rendition = None
+        if not is_whole:
+            self.close()  # so that the client sees that something is missing
+        elif self._state == _TUNNEL or not self._inbound.keeps:
+            self._leave()
+        else:
+            self._state = _HEAD
+            self.deadline = self.loop.now + IDLE_S
+            if self._inbound.rest or self._events != IN:
+                self._read_ahead()
+            if self._inbound.rest:
+                self.loop.turn_ended.append(self)
+
+    # --- the end
+
+    def leave_if_idle(self) -> None:
+        """The worker is to end: nobody loses a request that has begun."""
+        self._inbound.keeps = False
+        if self._state == _HEAD and not self._inbound.rest:
+            self._leave()
+
+    def _refuse(self, wrong: Malformed) -> None:
+        """Answer what is no request, unless another answer has begun; then end."""
+        exchange = self._exchange
+        self._exchange = None
+        if exchange is not None:
+            exchange.give_up()
+        if exchange is None or not exchange.status:
+            self.router.malformed += 1
+            reply = Reply(wrong.status)
+            self._sent(page(reply, self.router.next_id(), has_body=True, keeps=False))
+        self._leave()
+
+    def _leave(self) -> None:
+        """Close once everything is sent."""
+        self._state = _ENDING
+        self.loop.turn_ended.append(self)
+
+    def _part(self) -> None:
+        if not self.finish():
+            self.deadline = self.loop.now + STALL_S
+        elif self._inbound.is_whole and not self._inbound.rest:
+            self.close()
+        else:
+            # If it closed now, the client would get a reset for what was not read, not the answer.
+            self.deadline = self.loop.now + LINGER_S
+            self.read(more=True)
+
+    def on_drained(self) -> None:
+        if self._state == _ENDING:
+            self._part()
+        elif self._exchange is not None:
+            self.deadline = NEVER
+            self._exchange.take_more()
+        elif self._inbound.rest:
+            self.loop.turn_ended.append(self)
+
+    def on_progress(self) -> None:
+        self.deadline = self.loop.now + STALL_S
+
+    def on_end(self) -> None:
+        exchange = self._exchange
+        self._exchange = None
+        if exchange is not None:
+            exchange.give_up()
+        self.close()
+
+    def on_deadline(self) -> None:
+        exchange = self._exchange
+        if exchange is not None and exchange.is_waiting:
+            exchange.wait_no_more()
+        elif self._state == _HEAD and self._inbound.rest:
+            self._refuse(Malformed("the head did not come in time", 408))
+        elif self._state == _EXCHANGE and not self.has_unsent:
+            self._refuse(Malformed("the body did not come in time", 408))
+        else:
+            self.on_end()

@@ -1,0 +1,106 @@
+"""Reads the head of a backend's answer: where its body ends, and what its client may see."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.headers import NOT_TO_BE_NAMED, is_number
+from swarmpy.core.routes.lines import without
+from swarmpy.ingress.http1.body_body import CHUNKED, UNTIL_CLOSED
+
+RECENT_MAX: Final = 128
+"""Heads whose other forms are remembered: many answers, one after the other, have the same."""
+_FIRST: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
+_ONE_HOP: Final = frozenset(
+    {b"connection", b"keep-alive", b"proxy-connection", b"upgrade", b"proxy-authenticate"}
+)
+
+
+class AnswerHead:
+    """The first line and the headers, each ended by CR LF; without the empty line."""
+
+    __slots__ = ("keeps", "length", "lines", "says_keep_alive", "size", "status")
+
+    def __init__(
+        self, status: int, lines: bytes, length: int, *, keeps: bool, size: int = 0
+    ) -> None:
+        """`size` is the head's own with its empty line; without, it is that of `lines`."""
+        self.status = status
+        self.lines = lines
+        """What goes on: nothing that means only the backend's connection, but for the next."""
+        self.says_keep_alive: bool = False
+        """One line is "Connection: keep-alive", which holds for the client, too."""
+        self.size = size or len(lines) + 2
+        self.length = length
+        """Bytes of the body, or CHUNKED, or UNTIL_CLOSED."""
+        self.keeps = keeps
+        """The backend's connection can be used again."""
+
+    def goes_as_it_is(self, lines: bytes) -> bool:
+        """Say whether what came is what a client of HTTP/1.1 gets that may ask again.
+
+        `lines` are to be shown.
+        """
+        return lines is self.lines and len(lines) + 2 == self.size and self.length != UNTIL_CLOSED
+
+
+def read_answer(head: bytes, *, has_body: bool) -> AnswerHead:
+    """Read a head up to its empty line. `has_body`: the request was no HEAD.
+
+    Raises Malformed, also where the client could see another end of the body.
+    """
+    low = head.lower()
+    if not _FIRST.match(head):
+        raise Malformed("the answer does not begin with HTTP/1.1 and a status", 502)
+    if head.count(b"\n") != head.count(b"\r\n"):
+        raise Malformed("a line of the answer does not end in CR LF", 502)
+    status = int(low[9:12])
+    keeps = low[7:8] == b"1"
+    length = _length(low)
+    if not has_body or status in {204, 304} or status < 200:
+        length = 0
+    options = b""
+    lines = head
+    at = low.find(b"\r\nconnection:")
+    if at >= 0 and status != 101:
+        options = low[at + 13 : low.find(b"\r", at + 13)].strip(b" \t")
+        if options != b"keep-alive":
+            keeps = keeps and b"close" not in options
+            lines = _without(head, options)
+    keeps = keeps and length != UNTIL_CLOSED
+    answer = AnswerHead(status, lines, length, keeps=keeps, size=len(head) + 2)
+    answer.says_keep_alive = options == b"keep-alive"
+    return answer
+
+
+def _length(low: bytes) -> int:
+    at = low.find(b"\r\ntransfer-encoding:")
+    length = _value(low, b"\r\ncontent-length:")
+    if at >= 0:
+        if length is not None or _value(low, b"\r\ntransfer-encoding:") != b"chunked":
+            raise Malformed("the answer's length can be read in two ways", 502)
+        return CHUNKED
+    if length is None:
+        return UNTIL_CLOSED
+    if not is_number(length):
+        raise Malformed("the answer's Content-Length is not one number", 502)
+    return int(length)
+
+
+def _value(low: bytes, name: bytes) -> bytes | None:
+    """Return the value of a header that may be there once."""
+    at = low.find(name)
+    if at < 0:
+        return None
+    start = at + len(name)
+    end = low.find(b"\r", start)
+    if low.find(name, end) >= 0:
+        raise Malformed("the answer says its length twice", 502)
+    return low[start:end].strip(b" \t")
+
+
+def _without(head: bytes, options: bytes) -> bytes:
+    named = {one.strip(b" \t") for one in options.split(b",")} - NOT_TO_BE_NAMED
+    return without(head[:-2], _ONE_HOP | named) + b"\r\n"

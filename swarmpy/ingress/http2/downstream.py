@@ -1,0 +1,257 @@
+"""A client that speaks HTTP/2: each of its streams is an exchange."""
+
+from __future__ import annotations
+
+import contextlib
+from socket import SocketType
+from typing import Final
+
+from ngh2 import NGH2Error
+from ngh2.events import (
+    DataReceived,
+    Event,
+    RequestReceived,
+    TrailersReceived,
+)
+
+from swarmpy.core.routes.errors import Malformed
+from swarmpy.core.routes.filter import Reply
+from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.core.routes.headers import recent_headers
+from swarmpy.core.routes.request import Request
+from swarmpy.ingress.http1.body import Chunks, chunk, last_chunk
+from swarmpy.ingress.http1.body_body import CHUNKED
+from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.http2.connection import ENDS, INTERNAL_ERROR, NO_ERROR, Http2Connection
+from swarmpy.ingress.http2.fields import fields_of, request_of, response_of
+from swarmpy.ingress.worker.exchange import Exchange
+from swarmpy.ingress.worker.front import IDLE_S, STALL_S
+from swarmpy.ingress.worker.page import text_of
+from swarmpy.ingress.worker.pool import ROOM_S
+from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.tls import TlsSession
+
+PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"
+"""What a client begins with that knows without asking that HTTP/2 is spoken here."""
+
+
+class Http2Client(Http2Connection):
+    """Finds out which stream something is for."""
+
+    __slots__ = ("_forwarded", "_streams", "router")
+
+    def __init__(
+        self, router: Router, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
+    ) -> None:
+        super().__init__(router.loop, sock, tls, is_server=True)
+        self.router = router
+        self._forwarded = forwarded
+        self._streams: dict[int, Stream] = {}
+        self.deadline = router.loop.now + IDLE_S
+
+    def on_frame(self, event: Event) -> None:
+        if isinstance(event, RequestReceived):
+            self._begin(event)
+        elif isinstance(event, DataReceived):
+            stream = self._streams.get(event.stream_id)
+            if stream is None:
+                self.take(event.stream_id, len(event.data))  # it was answered already
+            else:
+                stream.on_data(event.data, is_last=event.end_stream)
+        elif isinstance(event, TrailersReceived):
+            stream = self._streams.get(event.stream_id)
+            if stream is not None:
+                stream.on_trailers([name + b": " + value for name, value in event.headers])
+        elif isinstance(event, ENDS):
+            stream = self._streams.get(event.stream_id)
+            if stream is not None:
+                self.forget(event.stream_id)
+                stream.exchange.give_up()
+
+    def _begin(self, event: RequestReceived) -> None:
+        stream_id = event.stream_id
+        try:
+            first, lines = request_of(event.headers, has_body=not event.end_stream)
+            request = Request(first, recent_headers(lines), self._forwarded)
+        except Malformed as wrong:
+            self.router.malformed += 1
+            self.answer(stream_id, Reply(wrong.status), self.router.next_id(), has_body=True)
+            return
+        if not self._streams:
+            self.deadline = self.loop.now + ROOM_S
+        stream = self._streams[stream_id] = Stream(self, stream_id, request)
+        stream.start(is_whole=event.end_stream)
+
+    def answer(self, stream_id: int, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
+        """Send what the router itself answers."""
+        text = text_of(reply, request_id)
+        fields = [
+            (b":status", b"%d" % reply.status),
+            *fields_of(reply.lines),
+            (b"content-type", b"text/plain; charset=utf-8"),
+            (b"content-length", b"%d" % len(text)),
+            (b"x-request-id", request_id),
+        ]
+        with contextlib.suppress(NGH2Error):  # the client wants no answer any more
+            self.session.send_response(stream_id, fields, end_stream=not has_body)
+            if has_body:
+                self.session.send_data(stream_id, text, end_stream=True)
+        self.mark()
+
+    def forget(self, stream_id: int) -> None:
+        """Its exchange is over."""
+        stream = self._streams.pop(stream_id, None)
+        if stream is not None:
+            stream.has_room()  # what nobody took would be missing in the connection's window
+        if not self._streams:
+            self.deadline = self.loop.now + IDLE_S
+
+    def on_room(self, stream_id: int) -> None:
+        stream = self._streams.get(stream_id)
+        if stream is not None:
+            stream.exchange.take_more()
+
+    # --- the end
+
+    def leave_if_idle(self) -> None:
+        """Take no more requests, and end when those under way are done."""
+        self.session.send_goaway(NO_ERROR)
+        self.mark()
+
+    def on_end(self) -> None:
+        streams, self._streams = self._streams, {}
+        for stream in streams.values():
+            stream.exchange.give_up()
+        self.close()
+
+    def on_deadline(self) -> None:
+        if not self._streams:
+            self.session.send_goaway(NO_ERROR)
+            self.flush_frames()
+            self.on_end()
+            return
+        now = self.loop.now
+        for stream_id in list(self._streams):
+            if stream_id in self._streams:
+                self._streams[stream_id].on_deadline(now)
+        self.deadline = now + (ROOM_S if self._streams else IDLE_S)
+
+
+class Stream:
+    """One request. Implements `Front`."""
+
+    __slots__ = (
+        "_chunks", "_client", "_has_ended", "_held_bytes", "_id", "_is_chunked", "_taken_at",
+        "_taken_bytes", "exchange",
+    )  # fmt: skip
+
+    def __init__(self, client: Http2Client, stream_id: int, request: Request) -> None:
+        self._client = client
+        self._id = stream_id
+        self._is_chunked = request.headers.hop.is_chunked
+        self._held_bytes: int = 0
+        """What came, and no task has taken: as much less may come."""
+        self._chunks: Chunks | None = None
+        """Of the answer."""
+        self._has_ended: bool = False
+        self._taken_bytes: int = -1
+        self._taken_at: float = 0.0
+        """When the client was last seen to have taken more of the answer, or all there was."""
+        self.exchange = Exchange(client.router, request, self)
+
+    # --- the request
+
+    def start(self, *, is_whole: bool) -> None:
+        self.exchange.is_asked = is_whole
+        self.exchange.start(b"")
+
+    def on_data(self, data: bytes, *, is_last: bool) -> None:
+        self._held_bytes += len(data)
+        if self._is_chunked:
+            data = chunk(data) + (last_chunk() if is_last else b"")
+        self._send_on(data, is_last=is_last)
+
+    def on_trailers(self, lines: list[bytes]) -> None:
+        self._send_on(last_chunk(lines) if self._is_chunked else b"", is_last=True)
+
+    def _send_on(self, data: bytes, *, is_last: bool) -> None:
+        self.exchange.is_asked = is_last
+        if self.exchange.more(data):
+            self.has_room()
+
+    def has_room(self) -> None:
+        if self._held_bytes:
+            self._client.take(self._id, self._held_bytes)
+            self._held_bytes = 0
+
+    # --- the answer
+
+    def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
+        session = self._client.session
+        fields = response_of(lines)
+        if answer.status < 200:
+            with contextlib.suppress(NGH2Error):
+                session.send_informational_response(self._id, fields)
+            self._client.mark()
+            return True
+        if answer.length == CHUNKED:
+            self._chunks = Chunks()
+        body = came[answer.size :]
+        # gRPC takes an error for one only when the stream ends with the fields themselves.
+        try:  # `suppress` would take a twentieth of the time of a request
+            session.send_response(self._id, fields, end_stream=not answer.length)
+            if 0 < len(body) == answer.length:  # most come at once
+                session.send_data(self._id, body, end_stream=True)
+        except NGH2Error:
+            return True
+        self._client.mark()
+        self._has_ended = len(body) == answer.length
+        return self._has_ended or self.relay(body)
+
+    def relay(self, data: bytes) -> bool:
+        if self._chunks is not None and data:
+            payload: list[bytes] = []
+            self._chunks.end_in(data, 0, payload)
+            data = b"".join(payload)
+        return self._client.send_data(self._id, data)
+
+    def sink(self) -> None:
+        """A body goes in frames."""
+
+    def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
+        self._client.answer(self._id, reply, request_id, has_body=has_body)
+        self._client.forget(self._id)
+
+    # --- the end
+
+    def on_deadline(self, now: float) -> None:
+        """End it if it has waited for too long: for a task, or for its client."""
+        exchange, queued = self.exchange, self._client.queued_bytes(self._id)
+        if exchange.is_waiting:
+            if now - exchange.begun_at >= ROOM_S:
+                exchange.wait_no_more()
+        elif not queued or self._taken_bytes != exchange.bytes_out - queued:
+            self._taken_bytes, self._taken_at = exchange.bytes_out - queued, now
+        elif now - self._taken_at >= STALL_S:
+            exchange.give_up()
+            self.over(is_whole=False)
+
+    def over(self, *, is_whole: bool) -> None:
+        self._client.forget(self._id)
+        if self._has_ended:
+            return
+        try:
+            self._end(is_whole=is_whole)
+        except NGH2Error:
+            return
+        self._client.mark()
+
+    def _end(self, *, is_whole: bool) -> None:
+        session = self._client.session
+        if not is_whole:
+            session.reset_stream(self._id, INTERNAL_ERROR)
+        elif self._chunks is not None and self._chunks.trailers:
+            trailers = b"\r\n".join([*self._chunks.trailers, b""])
+            session.send_trailers(self._id, fields_of(trailers))
+        else:
+            session.end_stream(self._id)

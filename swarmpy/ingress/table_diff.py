@@ -1,0 +1,54 @@
+"""What a worker must be told so that it follows another table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.pb.http_pb2 import HttpRoute
+from swarmpy.pb.ingress_local_pb2 import IngressChange
+
+
+def change(before: IngressTable, after: IngressTable, tls_port: int = 443) -> IngressChange:
+    """Return what differs. What is the same object in both tables is not looked into."""
+    gone, places = _moved(before.routes, after.routes)
+    has_certificates = before.certificates != after.certificates
+    return IngressChange(
+        version=after.version,
+        tls_port=tls_port,
+        routes_gone=gone,
+        places=places,
+        routes=[after.routes[place].SerializeToString() for place in places],
+        pools=[
+            pool.SerializeToString()
+            for pool_id, pool in after.pools.items()
+            if before.pools.get(pool_id) != pool
+        ],
+        pools_gone=before.pools.keys() - after.pools.keys(),
+        has_certificates=has_certificates,
+        certificates=after.certificates if has_certificates else (),
+    )
+
+
+def _moved(old: Sequence[HttpRoute], new: Sequence[HttpRoute]) -> tuple[list[int], list[int]]:
+    """Return the places in `old` of routes that are to go, and those in `new` of others to come."""
+    first = _alike(old, new)
+    last = _alike(reversed(old[first:]), reversed(new[first:]))
+    old, new = old[first : len(old) - last], new[first : len(new) - last]
+    kept = {id(route) for route in old} & {id(route) for route in new}
+    if [one for one in old if id(one) in kept] != [one for one in new if id(one) in kept]:
+        kept.clear()  # they are in another order
+    return (
+        [place for place, route in enumerate(old, first) if id(route) not in kept],
+        [place for place, route in enumerate(new, first) if id(route) not in kept],
+    )
+
+
+def _alike(routes: Iterable[HttpRoute], others: Iterable[HttpRoute]) -> int:
+    """Return with how many of the same routes both begin."""
+    count = 0
+    for one, other in zip(routes, others, strict=False):
+        if one != other:
+            break
+        count += 1
+    return count

@@ -1,0 +1,58 @@
+"""Who waits for an answer, and what a connection to a task tells it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.worker.connection import Connection
+
+
+class Asker:
+    """Who waits for an answer."""
+
+    __slots__ = ("has_answer_body",)
+
+    has_answer_body: bool
+    """False for HEAD."""
+
+    def begin(self, answer: AnswerHead, came: bytes) -> bool:
+        """Take a head, and all that came, itself first; say whether more may come at once."""
+        raise NotImplementedError
+
+    def relay(self, data: bytes) -> bool:
+        """Take more of the body, as it is on the wire; say the same."""
+        raise NotImplementedError
+
+    def sink(self, size: int) -> Connection | None:
+        """Return where as many bytes of the body can go by themselves; None: call `relay`."""
+        raise NotImplementedError
+
+    def end(self) -> None:
+        """The answer is complete."""
+        raise NotImplementedError
+
+    def unanswered(self, why: int) -> None:
+        """No byte of an answer will come: one of REFUSED, DROPPED, LATE, WRONG."""
+        raise NotImplementedError
+
+    def broken(self) -> None:
+        """The answer ends before its end."""
+        raise NotImplementedError
+
+    def has_room(self) -> None:
+        """More of the request can be sent."""
+        raise NotImplementedError
+
+    def go_on(self) -> None:
+        """A task may have room for the request now: it waited for one."""
+        raise NotImplementedError
+
+
+REFUSED: Final = 0
+"""Nothing of the request could be sent."""
+DROPPED: Final = 1
+"""The connection was closed."""
+LATE: Final = 2
+WRONG: Final = 3
+"""What came is no HTTP."""

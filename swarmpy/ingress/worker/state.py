@@ -1,0 +1,106 @@
+"""All that a worker looks at while it serves: the table, ready for requests."""
+
+from __future__ import annotations
+
+import sys
+from collections import defaultdict
+from collections.abc import Collection
+
+from swarmpy.core.routes.matcher import SCHEMES, Matcher
+from swarmpy.core.routes.served import Served
+from swarmpy.errors import InvalidInput
+from swarmpy.ingress.http1.upstream import Upstream
+from swarmpy.ingress.worker.pool import Pool
+from swarmpy.ingress.worker.route import Route, Tally
+from swarmpy.pb.http_pb2 import BackendPolicy, HttpMatch, HttpRoute, UpstreamPool
+from swarmpy.pb.http_pb2 import Upstream as UpstreamSpec
+from swarmpy.pb.ingress_local_pb2 import IngressChange
+
+
+class Site:
+    """Follows a table by its changes. A request sees the table before or the one after."""
+
+    __slots__ = (
+        "_pools",
+        "_seed",
+        "_unhealthy",
+        "itself",
+        "matchers",
+        "routes",
+        "tallies",
+        "upstreams",
+        "version",
+    )
+
+    def __init__(self, seed: int) -> None:
+        """`seed` differs from worker to worker, so that they do not all choose the same task."""
+        self._seed = seed
+        self._pools: dict[str, Pool] = {}
+        self._unhealthy: Collection[str] = ()
+        self.matchers = [Matcher((), scheme) for scheme in SCHEMES]
+        """For requests that come without TLS, and for those that come with it."""
+        self.routes: list[Route] = []
+        """As they stand in the table."""
+        self.itself = Served()
+        """What the router answered without asking anybody."""
+        self.tallies: defaultdict[str, Tally] = defaultdict(Tally)
+        """By route, of those that had requests."""
+        self.upstreams: dict[str, Upstream] = {}
+        self.version: int = 0
+
+    def follow(self, change: IngressChange) -> str:
+        """Return which routes cannot be read, and why: whoever is meant by them is sent away."""
+        before: list[Upstream] = []
+        for spec in map(UpstreamPool.FromString, change.pools):
+            pool = self._pools.get(spec.id)
+            if pool is None:
+                pool = self._pools[spec.id] = Pool(spec.name, self._seed)
+            before += pool.upstreams
+            pool.follow(spec.policy, [self._upstream(one) for one in spec.upstreams])
+        faults: list[str] = []
+        if change.routes or change.routes_gone:
+            for place in reversed(change.routes_gone):
+                del self.routes[place]
+            for place, route in zip(change.places, change.routes, strict=True):
+                told = HttpRoute.FromString(route)
+                self.routes.insert(place, self._route(told, change.tls_port, faults))
+            come = [(place, self.routes[place].rules) for place in change.places]
+            for matcher in self.matchers:
+                matcher.follow(list(change.routes_gone), come)
+        for gone in change.pools_gone:
+            pool = self._pools.pop(gone)
+            before += pool.upstreams
+            pool.follow(BackendPolicy(), [])
+        for one in before:
+            one.pools -= 1
+            if not one.pools:
+                self.upstreams.pop(one.id).leave()
+        self.version = change.version
+        return "; ".join(faults)
+
+    def pools(self) -> Collection[Pool]:
+        return self._pools.values()
+
+    def set_unhealthy(self, ids: Collection[str]) -> None:
+        """Ask these only when nobody else is left."""
+        self._unhealthy = frozenset(ids)
+        for upstream in self.upstreams.values():
+            upstream.is_unhealthy = upstream.id in self._unhealthy
+
+    def _route(self, spec: HttpRoute, tls_port: int, faults: list[str]) -> Route:
+        try:
+            return Route(spec, self._pools, tls_port)
+        except InvalidInput as error:
+            faults.append(f"{spec.name}: {error.message}")
+            hosts = [HttpMatch(hosts=match.hosts) for match in spec.matches]
+            return Route(HttpRoute(id=spec.id, name=spec.name, matches=hosts), {}, tls_port)
+
+    def _upstream(self, spec: UpstreamSpec) -> Upstream:
+        upstream_id = spec.id
+        upstream = self.upstreams.get(upstream_id)
+        if upstream is None:
+            upstream = Upstream(upstream_id, sys.intern(spec.host), spec.port)
+            upstream.is_unhealthy = upstream_id in self._unhealthy
+            self.upstreams[upstream_id] = upstream
+        upstream.pools += 1
+        return upstream

@@ -1,0 +1,159 @@
+"""Lets programs elsewhere reach a pod's ports over a WebSocket, in two manners.
+
+kubectl tunnels SPDY through it: two streams for each connection, one of them for what went wrong.
+Client libraries open one WebSocket for a connection, on which two channels stand for each port.
+
+Source: https://github.com/kubernetes/enhancements/tree/master/keps/sig-api-machinery/4006-transition-spdy-to-websockets
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import struct
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+
+from starlette.websockets import WebSocket, WebSocketState
+
+from swarmpy.client.client import Client
+from swarmpy.errors import SwarmPyError
+from swarmpy.kubernetes.apiserver.spdy import Frame, Spdy
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.pod_ports import Ends, PodPorts, pod_ports
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.task_group import TaskGroup
+
+TUNNEL, CHANNELS = "SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io"
+PIECE_BYTES = 64 * 1024
+
+
+async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSocket) -> None:
+    """Serve a port-forward request for a pod."""
+    async with pod_ports(client, pod, task) as ports:
+        await forward(ports, socket)
+
+
+async def forward(ports: PodPorts, socket: WebSocket) -> None:
+    """Serve until the other end hangs up."""
+    if TUNNEL in socket.scope["subprotocols"]:
+        await socket.accept(TUNNEL)
+        await _Tunnel(ports, socket).run()
+    else:
+        await socket.accept(CHANNELS)
+        await _channels(ports, socket)
+
+
+async def _received(socket: WebSocket) -> AsyncIterator[bytes]:
+    while (message := await socket.receive())["type"] == "websocket.receive":
+        yield message.get("bytes") or (message.get("text") or "").encode()
+
+
+async def _pour(reader: asyncio.StreamReader, send: Callable[[bytes], Awaitable[None]]) -> None:
+    while data := await reader.read(PIECE_BYTES):
+        await send(data)
+
+
+async def _channels(ports: PodPorts, socket: WebSocket) -> None:
+    """Serve one connection to each port that is asked for, until the pod has ended all of them."""
+    asked = socket.query_params.getlist("ports")
+    numbers = [int(text) for one in asked for text in one.split(",") if text.isdecimal()]
+    for channel in range(2 * len(numbers)):
+        await socket.send_bytes(bytes([channel]) + struct.pack("<H", numbers[channel // 2]))
+    ends: list[Ends] = []
+    try:
+        for number in numbers:
+            ends.append(await ports.connect(number))  # noqa: PERF401  each is closed in the end
+    except SwarmPyError as error:
+        await socket.send_bytes(bytes([2 * len(ends) + 1]) + error.message.encode())
+    else:
+        await _until_one_hangs_up(ends, socket)
+    for _, writer in ends:
+        writer.close()
+    if socket.client_state is WebSocketState.CONNECTED:
+        await socket.close()
+
+
+async def _until_one_hangs_up(ends: Sequence[Ends], socket: WebSocket) -> None:
+    async def bring_back() -> None:
+        async with TaskGroup() as group:
+            for place, (reader, _) in enumerate(ends):
+                group.create_task(_pour(reader, partial(_send, socket, 2 * place)))
+
+    async def hand_on() -> None:
+        async for data in _received(socket):
+            if data and data[0] // 2 < len(ends):
+                await _hand_on(Frame(data[0], data[1:]), ends[data[0] // 2][1])
+
+    async with TaskGroup() as group:
+        both = [group.create_task(bring_back()), group.create_task(hand_on())]
+        await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+        for task in both:
+            task.cancel()
+
+
+async def _send(socket: WebSocket, channel: int, data: bytes) -> None:
+    await socket.send_bytes(bytes([channel]) + data)
+
+
+class _Tunnel:
+    """Every connection of one `kubectl port-forward`."""
+
+    def __init__(self, ports: PodPorts, socket: WebSocket) -> None:
+        self._ports = ports
+        self._socket = socket
+        self._spdy = Spdy()
+        self._errors: dict[str, int] = {}
+        """Request -> the stream that tells what went wrong with it."""
+        self._writers: dict[int, asyncio.StreamWriter] = {}
+        """Stream -> the way to the pod."""
+
+    async def run(self) -> None:
+        async with TaskGroup() as group:
+            pouring: list[asyncio.Task[None]] = []
+            async for data in _received(self._socket):
+                for frame in self._spdy.read(data):
+                    if frame.headers.get("streamtype") == "data":
+                        pouring += await self._connected(frame, group)
+                    elif frame.headers:
+                        self._errors[frame.headers["requestid"]] = frame.stream
+                        await self._socket.send_bytes(self._spdy.accept(frame.stream))
+                    elif writer := self._writers.get(frame.stream):
+                        await _hand_on(frame, writer)
+            for task in pouring:
+                task.cancel()
+        for writer in self._writers.values():
+            writer.close()
+
+    async def _connected(self, frame: Frame, group: TaskGroup) -> list[asyncio.Task[None]]:
+        """Return the task that brings back what the pod says; none where it is not reached."""
+        stream, errors = frame.stream, self._errors.pop(frame.headers["requestid"])
+        await self._socket.send_bytes(self._spdy.accept(stream))
+        try:
+            reader, writer = await self._ports.connect(int(frame.headers["port"]))
+        except SwarmPyError as error:
+            await self._end(stream, errors, error.message)
+            return []
+        self._writers[stream] = writer
+
+        async def bring_back() -> None:
+            await _pour(reader, lambda data: self._send(stream, data))
+            await self._end(stream, errors)
+
+        return [group.create_task(bring_back())]
+
+    async def _send(self, stream: int, data: bytes) -> None:
+        await self._socket.send_bytes(self._spdy.write(stream, data))
+
+    async def _end(self, stream: int, errors: int, message: str = "") -> None:
+        for number, said in ((errors, message.encode()), (stream, b"")):
+            await self._socket.send_bytes(self._spdy.write(number, said, ends=True))
+
+
+async def _hand_on(frame: Frame, writer: asyncio.StreamWriter) -> None:
+    """Give the pod what came for it; it may have hung up."""
+    with contextlib.suppress(OSError):
+        writer.write(frame.data)
+        await writer.drain()
+        if frame.ends:
+            writer.write_eof()

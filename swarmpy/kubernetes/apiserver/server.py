@@ -1,0 +1,318 @@
+"""Answers requests of Kubernetes' API with one client of ours, and so with its rights.
+
+request ─► place ─► reading | watching | writing | pods ─► object ─► JSON, or a table for kubectl
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing
+
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.middleware.trustedhost import TrustedHostMiddleware
+from starlette.requests import HTTPConnection, Request
+from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.routing import Route, WebSocketRoute
+from starlette.websockets import WebSocket
+
+from swarmpy.client.client import Client
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+from swarmpy.kubernetes.apiserver import discovery, metrics, pods, reviews
+from swarmpy.kubernetes.apiserver.caller_metadata import CallerMetadata
+from swarmpy.kubernetes.apiserver.deleting import delete
+from swarmpy.kubernetes.apiserver.last_applied import LastApplied
+from swarmpy.kubernetes.apiserver.options import (
+    DeleteOptions,
+    delete_options,
+    eviction_options,
+    reject_dry_run,
+    write_options,
+)
+from swarmpy.kubernetes.apiserver.place import Place, place_of
+from swarmpy.kubernetes.apiserver.reading import Listing, Listings, listings, look
+from swarmpy.kubernetes.apiserver.request import (
+    as_json,
+    as_object,
+    number,
+    patch_type,
+    refuse_pages,
+    text_of,
+    wanted,
+    wants_table,
+)
+from swarmpy.kubernetes.apiserver.scale import scale_of
+from swarmpy.kubernetes.apiserver.status import failure, status_of, success
+from swarmpy.kubernetes.apiserver.table import table
+from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
+from swarmpy.kubernetes.apiserver.watching import LONGEST_S, Watch
+from swarmpy.kubernetes.apiserver.writing import Change, Writer
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.selectors import check_selectors
+from swarmpy.kubernetes.encode.wanted import pick
+from swarmpy.kubernetes.ui import files as ui
+from swarmpy.kubernetes.update.delete import TABLES, may_be_evicted
+from swarmpy.kubernetes.update.patch import PATCHES, merged
+
+METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
+HERE = ("localhost", "127.0.0.1")
+GIVEN_BACK = frozenset(
+    {"PersistentVolume", "PersistentVolumeClaim", "Pod", "Service", "ServiceAccount"}
+)
+"""Kinds of which whoever deletes one is shown it once more; of others, only that it is done."""
+OLD_SCHEMA = "/openapi/v2"
+OLD_SCHEMA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
+
+
+class Api:
+    """What one client sees and may do, in Kubernetes' words."""
+
+    def __init__(
+        self, client: Client, now_s: Callable[[], float], applied: LastApplied | None = None
+    ) -> None:
+        """`now_s` returns seconds since the Unix epoch."""
+        self._client = client
+        self._now_s = now_s
+        self._listings = Listings()
+        self._applied = LastApplied() if applied is None else applied
+        self.handlers: dict[tuple[str, str], Callable[[Request, Place], Awaitable[Response]]] = {
+            ("GET", ""): self._read,
+            ("GET", "status"): self._read,
+            ("POST", ""): self._written,
+            ("PUT", ""): self._written,
+            ("PATCH", ""): self._written,
+            ("DELETE", ""): self._removed,
+            ("POST", "eviction"): self._evicted,
+            ("GET", "scale"): self._read_scale,
+            ("PUT", "scale"): self._scaled,
+            ("PATCH", "scale"): self._scaled,
+            ("GET", "log"): self._said,
+        }
+        """By HTTP method and subresource. All but GET must honour dry runs; a test checks each."""
+
+    def app(self, hosts: Sequence[str] = HERE) -> Starlette:
+        """Return what an ASGI server serves to those who call it by one of these names."""
+        routes = [
+            WebSocketRoute("/{path:path}", self._converse),
+            Route("/{path:path}", self._answer, methods=METHODS),
+        ]
+        named = Middleware(TrustedHostMiddleware, allowed_hosts=hosts)
+        caller = Middleware(CallerMetadata, client=self._client)
+        return Starlette(routes=routes, middleware=[named, Middleware(WarningHeaders), caller])
+
+    async def _answer(self, request: Request) -> Response:
+        try:
+            refuse_pages(request.headers)
+            return await self._above_objects(request) or await self._of_objects(request)
+        except SwarmPyError as error:
+            return _refusal(error)
+
+    async def _above_objects(self, request: Request) -> Response | None:
+        """Answer what clients ask for first, and what is about no object."""
+        path = _path(request)
+        if path.startswith(ui.ROOT):
+            return ui.file_of(path)
+        found = discovery.answer(path)
+        if found is not None:
+            return JSONResponse(found)
+        if path == OLD_SCHEMA:
+            return Response(media_type=OLD_SCHEMA_TYPE)  # empty: kubectl then checks nothing
+        if path.startswith(metrics.PATH):
+            return await self._measured(request, metrics.measured_place(path))
+        if request.method == "POST" and path.endswith("reviews"):
+            review = as_object(await text_of(request))
+            return JSONResponse(await reviews.reviewed(self._client, path, review), 201)
+        return None
+
+    async def _of_objects(self, request: Request) -> Response:
+        place = place_of(_path(request))
+        answer = self.handlers.get((request.method, place.part))
+        if answer is None:
+            raise InvalidInput(
+                f"{request.method} is not for {place.part or 'that'} here",
+                remedy="exec, attach and port-forward need a WebSocket, as of kubectl 1.31",
+            )
+        return await answer(request, place)
+
+    # --- reading
+
+    async def _read(self, request: Request, place: Place) -> Response:
+        if place.name:
+            return self._shown(request, place, [await self._find(place)], 0)
+        if request.query_params.get("watch") in {"1", "true"}:
+            return await self._watched(request, place)
+        listing = Listing.of(await look(self._client, place, "list"), place)
+        self._listings.keep(place, listing)
+        selection = wanted(request, place)
+        check_selectors(selection.labels, selection.fields, listing.by_uid.values())
+        found = selection.filter(place.kind, listing.by_uid.values())
+        return self._shown(request, place, found, listing.index)
+
+    async def _find(self, place: Place) -> Object:
+        listing = Listing.of(await look(self._client, place, "get"), place)
+        objects = place.wanted().filter(place.kind, listing.by_uid.values())
+        [found] = pick(place.kind, objects, [place.name])
+        return found
+
+    def _shown(
+        self, request: Request, place: Place, objects: Sequence[Object], index: int
+    ) -> Response:
+        if wants_table(request):
+            return JSONResponse(self._table(request, place, objects, index))
+        if place.name:
+            return JSONResponse(self._applied.shown(objects[0]))
+        return JSONResponse(
+            {
+                "kind": f"{place.kind.name}List",
+                "apiVersion": place.kind.api_version,
+                "metadata": {"resourceVersion": str(index)},
+                "items": objects,
+            }
+        )
+
+    def _table(
+        self, request: Request, place: Place, objects: Sequence[Object], index: int
+    ) -> Object:
+        whole = request.query_params.get("includeObject") == "Object"
+        return table(place.kind, objects, self._now_s(), index, whole=whole)
+
+    async def _watched(self, request: Request, place: Place) -> Response:
+        asked = request.query_params
+        source = listings(self._client, place)
+        now = await anext(source)  # whoever may not watch hears it before the answer begins
+        since = int(number(asked, "resourceVersion", 0))
+        is_told_all = asked.get("sendInitialEvents") == "true"
+        known = Listing(0, {}) if is_told_all or not since else self._listings.find(place, since)
+        if known is None and since == now.index:
+            known = now
+        watch = Watch(
+            place,
+            wanted(request, place),
+            known.by_uid if known else None,
+            is_told_all=is_told_all,
+            timeout_s=number(asked, "timeoutSeconds", LONGEST_S),
+        )
+
+        async def lines() -> AsyncIterator[bytes]:
+            async with aclosing(watch.events(_again(now, source))) as events:
+                async for event in events:
+                    if wants_table(request) and event.is_of_object:
+                        shown = self._table(request, place, [event.object], now.index)
+                    else:
+                        shown = event.object
+                    yield json.dumps({"type": event.type, "object": shown}).encode() + b"\n"
+
+        return StreamingResponse(lines(), media_type="application/json")
+
+    async def _measured(self, request: Request, place: Place) -> Response:
+        picture = await look(self._client, place, "list")
+        objects = wanted(request, place).filter(place.kind, place.kind.objects(Swarm(picture)))
+        if place.name:
+            objects = pick(place.kind, objects, [place.name])
+        return JSONResponse(await metrics.uses_of(self._client, place, objects, self._now_s()))
+
+    async def _read_scale(self, _request: Request, place: Place) -> Response:
+        return JSONResponse(scale_of(await self._find(place)))
+
+    # --- writing
+
+    async def _written(self, request: Request, place: Place) -> Response:
+        text, code = await text_of(request), 200
+        options = write_options(request.query_params, text)
+        writer = Writer(self._client, place, options)
+        if request.method == "POST":
+            one, code = await writer.create(text), 201
+        elif request.method == "PATCH" and patch_type(request) == "apply":
+            one = await writer.apply(text)
+        else:
+            one = await writer.change(_change(request, text))
+        if not options.dry_run:
+            self._applied.note(one, writer.asked)
+        return _with_warnings(JSONResponse(one, code), writer.warnings)
+
+    async def _scaled(self, request: Request, place: Place) -> Response:
+        text = await text_of(request)
+        writer = Writer(self._client, place, write_options(request.query_params, text))
+        scale = await writer.scale(_change(request, text))
+        return _with_warnings(JSONResponse(scale), writer.warnings)
+
+    async def _removed(self, request: Request, place: Place) -> Response:
+        options = delete_options(request.query_params, await text_of(request))
+        return await self._delete(request, place, options)
+
+    async def _evicted(self, request: Request, place: Place) -> Response:
+        if place.kind.name != "Pod":
+            raise NotFound(f"a {place.kind.name} has no eviction subresource")
+        options = eviction_options(request.query_params, await text_of(request), place.name)
+        picture = await look(self._client, place, "get", TABLES)
+        if not may_be_evicted(picture, await self._find(place)):
+            busy = f"a disruption budget keeps {place.name} where it is for now"
+            return JSONResponse(failure(429, "TooManyRequests", busy), 429)
+        return await self._delete(request, place, options)
+
+    async def _delete(self, request: Request, place: Place, options: DeleteOptions) -> Response:
+        found, warnings = await delete(self._client, place, wanted(request, place), options)
+        if not place.name:
+            response = self._shown(request, place, found, 0)
+        elif place.kind.name in GIVEN_BACK:
+            response = JSONResponse(found[0])
+        else:
+            uid = found[0]["metadata"]["uid"]
+            response = JSONResponse(success(place.kind.plural, place.name, uid))
+        return _with_warnings(response, warnings)
+
+    # --- inside pods
+
+    async def _said(self, request: Request, place: Place) -> Response:
+        pod = await self._find(place)
+        await reviews.require(self._client, place, "get")
+        lines = pods.said(self._client, pod, request.query_params, self._now_s())
+        return StreamingResponse(lines, media_type="text/plain")
+
+    async def _converse(self, socket: WebSocket) -> None:
+        try:
+            refuse_pages(socket.headers)
+            reject_dry_run(socket.query_params)
+            place = place_of(_path(socket))
+            serve = await pods.inside(self._client, place, await self._find(place))
+        except SwarmPyError as error:
+            await socket.send_denial_response(_refusal(error))
+            return
+        await serve(socket)
+
+
+def _path(call: HTTPConnection) -> str:
+    """Return what is asked for, wherever the API begins."""
+    return f"/{call.path_params['path']}"
+
+
+def _change(request: Request, text: str) -> Change:
+    """Return the function that a PUT or PATCH applies to the current object."""
+    if request.method == "PUT":
+        replacement = as_object(text)
+        return lambda _: replacement
+    # Server-side apply only gets here for a scale, where it is the same as a merge patch.
+    patch, body = PATCHES.get(patch_type(request), merged), as_json(text)
+    return lambda current: patch(current, body)
+
+
+def _with_warnings(response: Response, warnings: Iterable[str]) -> Response:
+    for warning in dict.fromkeys(warnings):
+        response.raw_headers.append((b"warning", f"299 - {json.dumps(warning)}".encode()))
+    return response
+
+
+def _refusal(error: SwarmPyError) -> Response:
+    said = status_of(error)
+    return JSONResponse(said, said["code"])
+
+
+async def _again(
+    first: Listing, rest: AsyncGenerator[Listing, None]
+) -> AsyncGenerator[Listing, None]:
+    """Yield what was looked at already, and all that comes after it."""
+    async with aclosing(rest):
+        yield first
+        async for one in rest:
+            yield one

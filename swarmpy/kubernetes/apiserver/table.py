@@ -1,0 +1,49 @@
+"""Lists as kubectl prints them: it asks the server for the columns.
+
+Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#receiving-resources-as-tables
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.columns_columns import NAME
+from swarmpy.kubernetes.encode.kind import Kind
+
+
+def table(
+    kind: Kind, objects: Iterable[Object], now_s: float, index: int, *, whole: bool
+) -> dict[str, Any]:
+    """Return the rows of objects; `whole` also has all of each object in its row."""
+    return {
+        "kind": "Table",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": {"resourceVersion": str(index)},
+        "columnDefinitions": [
+            {
+                "name": column.header,
+                "type": "string",
+                "format": "name" if column is NAME else "",
+                "description": "",
+                "priority": int(column.wide),
+            }
+            for column in kind.columns
+        ],
+        "rows": [
+            {
+                "cells": [column.cell(one, now_s) for column in kind.columns],
+                "object": one if whole else _metadata_alone(one),
+            }
+            for one in objects
+        ],
+    }
+
+
+def _metadata_alone(one: Object) -> Object:
+    return {
+        "kind": "PartialObjectMetadata",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": one["metadata"],
+    }

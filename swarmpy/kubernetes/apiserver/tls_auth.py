@@ -1,0 +1,120 @@
+"""Answers other machines: over TLS, with the rights of the account whose certificate is shown."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from collections import defaultdict
+from collections.abc import Callable
+
+import uvicorn
+from cryptography import x509
+from starlette.applications import Starlette
+from starlette.responses import JSONResponse
+from starlette.types import Receive, Scope, Send
+from uvicorn.protocols.http.h11_impl import H11Protocol
+
+from swarmpy.client.client import Client
+from swarmpy.core.auth.audit import ANONYMOUS, printable
+from swarmpy.kubernetes.apiserver.caller_metadata import source_of
+from swarmpy.kubernetes.apiserver.last_applied import LastApplied
+from swarmpy.kubernetes.apiserver.server import Api
+from swarmpy.kubernetes.apiserver.status import failure
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
+from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
+
+CERTIFICATE = "swarmpy.certificate"
+CALLS_AT_ONCE = 500
+"""More are told to come again."""
+FAREWELL_S = 1
+"""How long callers may take to end when the manager does."""
+
+
+class ForAccounts:
+    """An ASGI app that is one `Api` for each credential."""
+
+    def __init__(
+        self,
+        client_of: Callable[[PeerCertificate], Client],
+        now_s: Callable[[], float],
+        audit: Callable[[AuditEntry], None],
+    ) -> None:
+        """`client_of` returns a client that has the rights of this certificate's account."""
+        self._client_of = client_of
+        self._now_s = now_s
+        self._audit = audit
+        self._apps: dict[x509.Certificate, tuple[Client, Starlette]] = {}
+        self._applied: defaultdict[str, LastApplied] = defaultdict(LastApplied)
+        """By account: a new credential continues where the previous one stopped."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        der: bytes | None = scope["state"].get(CERTIFICATE)
+        shown = None if der is None else x509.load_der_x509_certificate(der)
+        if shown is None or not peer_of_certificate(shown).account_id or self._has_expired(shown):
+            why = "show the certificate of an account: kubectl create token NAME --kubeconfig"
+            refusal = JSONResponse(failure(401, "Unauthorized", why), 401)
+            self._audit(_unauthenticated(scope))
+            await refusal(scope, receive, send)
+            return
+        if shown not in self._apps:
+            peer = peer_of_certificate(shown)
+            client = self._client_of(peer.certificate)
+            api = Api(client, self._now_s, self._applied[peer.account_id])
+            self._apps[shown] = client, api.app(hosts=["*"])
+        app = self._apps[shown][1]
+        for expired in [self._apps.pop(one) for one in list(self._apps) if self._has_expired(one)]:
+            await expired[0].close()
+        await app(scope, receive, send)
+
+    def _has_expired(self, certificate: x509.Certificate) -> bool:
+        return certificate.not_valid_after_utc.timestamp() < self._now_s()
+
+    async def close(self) -> None:
+        for client, _ in self._apps.values():
+            await client.close()
+
+
+def _unauthenticated(scope: Scope) -> AuditEntry:
+    return AuditEntry(
+        api="kubernetes",
+        user=ANONYMOUS,
+        source=source_of(scope),
+        verb=printable(scope.get("method", "get").lower()),
+        objects=[printable(scope["path"])],
+        outcome=AUDIT_OUTCOME_DENIED,
+        error="no valid certificate of an account",
+    )
+
+
+class _ShowsCertificate(H11Protocol):
+    """Lets the app know who is at the other end; ASGI has no word for it yet."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        tls = transport.get_extra_info("ssl_object")
+        self.app_state = {**self.app_state, CERTIFICATE: tls.getpeercert(binary_form=True)}
+
+
+async def serve(listening: socket.socket, context: ssl.SSLContext, app: ForAccounts) -> None:
+    """Serve until cancelled."""
+    config = uvicorn.Config(
+        app,
+        http=_ShowsCertificate,
+        lifespan="off",
+        log_config=None,
+        access_log=False,
+        proxy_headers=False,  # X-Forwarded-For must not change the audited address
+        ssl_context_factory=lambda _config, _default: context,
+        limit_concurrency=CALLS_AT_ONCE,
+        timeout_graceful_shutdown=FAREWELL_S,
+        ws="wsproto",
+    )
+    server = uvicorn.Server(config)
+    try:
+        await server.serve([listening])
+    except asyncio.CancelledError:
+        await server.shutdown([listening])
+        raise
+    finally:
+        await app.close()

@@ -1,0 +1,96 @@
+"""What is said of workloads apart: HorizontalPodAutoscaler and PodDisruptionBudget."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.pod.references import stored
+from swarmpy.kubernetes.decode.request import read_metrics
+from swarmpy.kubernetes.decode.selector import read_selector
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.control_pb2 import ObjectName, ServiceCare
+from swarmpy.pb.types_pb2 import AutoscaleConfig, DisruptionBudget
+
+CPU_PERCENT = 80
+"""What is aimed at where an autoscaler names no metric."""
+POLICIES = dict.fromkeys(
+    ("policies", "selectPolicy"), "replicas are at most doubled, or four more, at once"
+)
+
+
+def read_autoscaler(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    """Read an autoscaler of any version."""
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "a scaleTargetRef and maxReplicas")
+        return []
+    config = AutoscaleConfig(
+        name=metadata.stored_name,
+        min_replicas=section.integer("minReplicas", 1, least=1),
+        max_replicas=section.integer("maxReplicas", 1, least=1),
+        cpu_ratio=section.integer("targetCPUUtilizationPercentage") / 100,
+    )
+    target = section.section("scaleTargetRef")
+    name = target.text("name") if target else ""
+    if not name:
+        section.fault("scaleTargetRef", "names nothing", "the kind and name of a Deployment")
+    if target is not None:
+        target.text("kind")
+        target.text("apiVersion")
+        target.done()
+    averages = read_metrics(section, config, context)
+    if not (config.cpu_ratio or config.memory_ratio or averages):
+        config.cpu_ratio = CPU_PERCENT / 100
+    _read_behaviour(section, config, context)
+    section.done()
+    service = stored(metadata.namespace, name)
+    asked.care.append(ServiceCare(stack=metadata.namespace, service=service, autoscale=config))
+    asked.averages.extend((asked.care[-1], average) for average in averages)
+    asked.stack(metadata)
+    return [ObjectName(kind="autoscaler", name=config.name)]
+
+
+def read_disruption_budget(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "minAvailable or maxUnavailable, and a selector")
+        return []
+    budget = DisruptionBudget(name=metadata.stored_name)
+    if section.has("minAvailable") == section.has("maxUnavailable"):
+        what = "says both, or neither, of minAvailable and maxUnavailable"
+        section.problems.add(section.place, section.path, what, "one of them")
+    elif section.has("minAvailable"):
+        budget.min_available.CopyFrom(section.budget("minAvailable"))
+    else:
+        budget.max_unavailable.CopyFrom(section.budget("maxUnavailable"))
+    tasks = read_selector(section, "selector")
+    context.ignore(section, {"unhealthyPodEvictionPolicy": "pods that are not ready may go"})
+    section.done()
+    asked.care.append(ServiceCare(stack=metadata.namespace, tasks=tasks, disruption=budget))
+    asked.stack(metadata)
+    return [ObjectName(kind="disruption budget", name=budget.name)]
+
+
+def _read_behaviour(section: Reader, config: AutoscaleConfig, context: Context) -> None:
+    behaviour = section.section("behavior")
+    if behaviour is None:
+        return
+    for key, field in (
+        ("scaleDown", "scale_down_window_s"),
+        ("scaleUp", "scale_up_window_s"),
+    ):
+        inner = behaviour.section(key)
+        if inner is None:
+            continue
+        if inner.has("stabilizationWindowSeconds"):
+            setattr(config, field, inner.integer("stabilizationWindowSeconds"))
+        if inner.has("tolerance"):
+            config.tolerance = inner.number("tolerance")
+        context.ignore(inner, POLICIES)
+        inner.done()
+    behaviour.done()

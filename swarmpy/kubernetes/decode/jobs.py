@@ -1,0 +1,123 @@
+"""Pods that are to end: Job and CronJob, and the bare Pod that nothing takes the place of."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
+from swarmpy.kubernetes.decode.pod.pod import read_pod
+from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.workload import add_own, add_service, new_service, read_template
+from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.schedule import check_schedule
+from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.specs_pb2 import (
+    CONCURRENCY_POLICY_ALLOW,
+    CONCURRENCY_POLICY_FORBID,
+    CONCURRENCY_POLICY_REPLACE,
+    CONTAINER_RESTART_ALWAYS,
+    CronJobSpec,
+    ServiceSpec,
+)
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_ON_FAILURE
+
+POLICIES = {
+    "Allow": CONCURRENCY_POLICY_ALLOW,
+    "Forbid": CONCURRENCY_POLICY_FORBID,
+    "Replace": CONCURRENCY_POLICY_REPLACE,
+}
+IGNORED = {
+    "backoffLimitPerIndex": "failures of all pods are counted together",
+    "completionMode": "every pod of a job finds its JOB_COMPLETION_INDEX",
+    "managedBy": "the swarm runs it",
+    "manualSelector": "a job knows its own pods",
+    "maxFailedIndexes": "failures of all pods are counted together",
+    "podFailurePolicy": "every failure counts",
+    "podReplacementPolicy": "a pod is replaced when it has ended",
+    "scheduling": "each pod is placed by itself",
+    "selector": "a job knows its own pods",
+    "successPolicy": "a job is complete when all its pods are",
+    "suspend": "a job begins at once",
+}
+
+
+def read_bare_pod(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    spec = new_service(metadata)
+    spec.bare.SetInParent()
+    scope = PodScope(context, spec.name, metadata.namespace, metadata.labels, metadata.annotations)
+    read_pod(item, spec, scope)
+    return add_service(asked, metadata, spec, scope)
+
+
+def read_job(item: Reader, metadata: Metadata, context: Context, asked: Asked) -> list[ObjectName]:
+    spec = new_service(metadata)
+    scope = _read_job_spec(item, spec, metadata, context)
+    return add_service(asked, metadata, spec, scope)
+
+
+def read_cron_job(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    """Read a CronJob; its schedule is UTC's unless it names a time zone."""
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "a schedule and a jobTemplate")
+        return []
+    cron_job = CronJobSpec(
+        name=metadata.stored_name,
+        labels=metadata.labels,
+        schedule=section.text("schedule"),
+        time_zone=section.text("timeZone"),
+        concurrency_policy=section.choice("concurrencyPolicy", POLICIES, CONCURRENCY_POLICY_ALLOW),
+        suspend=section.boolean("suspend"),
+        successful_history=section.integer("successfulJobsHistoryLimit", 3),
+        failed_history=section.integer("failedJobsHistoryLimit", 1),
+    )
+    if section.has("startingDeadlineSeconds"):
+        cron_job.starting_deadline_s = section.integer("startingDeadlineSeconds")
+    check_schedule(section, "schedule", cron_job.schedule, "")
+    check_schedule(section, "timeZone", "@daily", cron_job.time_zone)
+    template = section.section("jobTemplate")
+    if template is None:
+        section.fault("jobTemplate", "is missing", "what each run is")
+        return []
+    of_runs = read_metadata(template, context, is_whole=False)
+    job = ServiceSpec(labels=of_runs.labels or metadata.labels)
+    scope = _read_job_spec(template, job, metadata, context)
+    cron_job.job.CopyFrom(job)
+    template.done()
+    section.done()
+    asked.stack(metadata).cron_jobs.append(cron_job)
+    asked.note_networks(job.task)
+    return [
+        ObjectName(kind="cron job", name=cron_job.name),
+        *add_own(asked, metadata, scope),
+    ]
+
+
+def _read_job_spec(
+    item: Reader, spec: ServiceSpec, metadata: Metadata, context: Context
+) -> PodScope:
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "a template of pods")
+        return PodScope(context, spec.name, metadata.namespace, {}, {})
+    parallelism = section.integer("parallelism", 1)
+    spec.replicated_job.parallelism = parallelism
+    spec.replicated_job.completions = section.integer("completions", max(parallelism, 1))
+    spec.job.backoff_limit = section.integer("backoffLimit", 6)
+    spec.job.active_deadline_s = section.integer("activeDeadlineSeconds")
+    if section.has("ttlSecondsAfterFinished"):
+        spec.job.ttl_after_finish_s = section.integer("ttlSecondsAfterFinished")
+    context.ignore(section, IGNORED)
+    scope = read_template(section, spec, metadata, context)
+    if spec.task.container_restart == CONTAINER_RESTART_ALWAYS:
+        where, expected = section.section("template"), "restartPolicy: OnFailure or Never"
+        if where is not None:
+            where.fault("spec", "has pods that never end", expected, "write it beside containers")
+    spec.ClearField("endpoint")  # nothing leads to what is to end
+    spec.task.restart.condition = RESTART_CONDITION_ON_FAILURE
+    section.done()
+    return scope

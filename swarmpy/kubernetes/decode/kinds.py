@@ -1,0 +1,106 @@
+"""Every kind of Kubernetes that is known, and what reads it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.autoscaling import read_autoscaler, read_disruption_budget
+from swarmpy.kubernetes.decode.config import read_config_map, read_secret
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.ingress import read_ingress
+from swarmpy.kubernetes.decode.jobs import read_bare_pod, read_cron_job, read_job
+from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.namespace import read_namespace
+from swarmpy.kubernetes.decode.network_policy import read_network_policy
+from swarmpy.kubernetes.decode.pod.priority import read_priority_class
+from swarmpy.kubernetes.decode.rbac import (
+    read_cluster_role,
+    read_cluster_role_binding,
+    read_role,
+    read_role_binding,
+    read_service_account,
+)
+from swarmpy.kubernetes.decode.services import read_service
+from swarmpy.kubernetes.decode.stateful_set import read_stateful_set
+from swarmpy.kubernetes.decode.volume_claims import read_claim, read_volume
+from swarmpy.kubernetes.decode.workloads import (
+    read_daemon_set,
+    read_deployment,
+    read_replica_set,
+    read_replication_controller,
+)
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.control_pb2 import ObjectName
+
+Read: TypeAlias = Callable[[Reader, Metadata, Context, Asked], list[ObjectName]]
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    read: Read
+    versions: tuple[str, ...]
+    """`apiVersion`s that it has or had, the present one first."""
+    has_colons: bool = False
+    """In its names: they are no names of hosts."""
+
+
+APPS = ("apps/v1", "apps/v1beta2", "apps/v1beta1")
+OLD = "extensions/v1beta1"
+ACCESS = ("rbac.authorization.k8s.io/v1", "rbac.authorization.k8s.io/v1beta1")
+KINDS: Mapping[str, Kind] = {
+    "Pod": Kind(read_bare_pod, ("v1",)),
+    "ReplicationController": Kind(read_replication_controller, ("v1",)),
+    "ReplicaSet": Kind(read_replica_set, (*APPS, OLD)),
+    "Deployment": Kind(read_deployment, (*APPS, OLD)),
+    "DaemonSet": Kind(read_daemon_set, (*APPS, OLD)),
+    "StatefulSet": Kind(read_stateful_set, APPS),
+    "Job": Kind(read_job, ("batch/v1",)),
+    "CronJob": Kind(read_cron_job, ("batch/v1", "batch/v1beta1", "batch/v2alpha1")),
+    "ConfigMap": Kind(read_config_map, ("v1",)),
+    "Secret": Kind(read_secret, ("v1",)),
+    "Service": Kind(read_service, ("v1",)),
+    "Ingress": Kind(read_ingress, ("networking.k8s.io/v1", "networking.k8s.io/v1beta1", OLD)),
+    "NetworkPolicy": Kind(read_network_policy, ("networking.k8s.io/v1", OLD)),
+    "HorizontalPodAutoscaler": Kind(
+        read_autoscaler,
+        ("autoscaling/v2", "autoscaling/v1", "autoscaling/v2beta2", "autoscaling/v2beta1"),
+    ),
+    "PodDisruptionBudget": Kind(read_disruption_budget, ("policy/v1", "policy/v1beta1")),
+    "PersistentVolumeClaim": Kind(read_claim, ("v1",)),
+    "PersistentVolume": Kind(read_volume, ("v1",)),
+    "PriorityClass": Kind(
+        read_priority_class,
+        ("scheduling.k8s.io/v1", "scheduling.k8s.io/v1beta1", "scheduling.k8s.io/v1alpha1"),
+    ),
+    "ServiceAccount": Kind(read_service_account, ("v1",)),
+    "Role": Kind(read_role, ACCESS, has_colons=True),
+    "ClusterRole": Kind(read_cluster_role, ACCESS, has_colons=True),
+    "RoleBinding": Kind(read_role_binding, ACCESS, has_colons=True),
+    "ClusterRoleBinding": Kind(read_cluster_role_binding, ACCESS, has_colons=True),
+    "Namespace": Kind(read_namespace, ("v1",)),
+}
+LEFT_OUT: Mapping[str, str] = {
+    "StorageClass": "volumes are made by the engine of a node",
+    "IngressClass": "there is one router",
+    "RuntimeClass": "the engine's own runtime runs all pods",
+    "PodSecurityPolicy": "no pod is refused for its rights",
+    "ResourceQuota": "namespaces have no quotas",
+    "LimitRange": "namespaces have no limits; write them into the pods",
+    "CustomResourceDefinition": "there are no other kinds than the built-in ones",
+    "APIService": "there are no other kinds than the built-in ones",
+    **dict.fromkeys(
+        ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"), "nothing is asked"
+    ),
+    **dict.fromkeys(
+        ("Endpoints", "EndpointSlice"),
+        "a Service leads to the pods that it selects; use ExternalName for what is elsewhere",
+    ),
+    **dict.fromkeys(("CSIDriver", "CSINode", "VolumeAttachment"), "volumes are their engine's"),
+    **dict.fromkeys(("ControllerRevision", "Event", "Lease", "Node"), "the swarm makes its own"),
+    "PodTemplate": "write it into a workload",
+    "Kustomization": "apply what `kubectl kustomize DIRECTORY` prints",
+}
+"""Kinds that are warned about, and why nothing is made of them."""

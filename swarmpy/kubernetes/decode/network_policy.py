@@ -1,0 +1,82 @@
+"""NetworkPolicies: who may talk to whom."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
+from swarmpy.kubernetes.decode.pod.port import read_port
+from swarmpy.kubernetes.decode.selector import read_selector
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.specs_pb2 import (
+    NetworkPolicySpec,
+    PolicyPeer,
+    PolicyPort,
+    PolicyRule,
+)
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP
+
+INGRESS, EGRESS = "Ingress", "Egress"
+
+
+def read_network_policy(
+    item: Reader, metadata: Metadata, _context: Context, asked: Asked
+) -> list[ObjectName]:
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "a podSelector")
+        return []
+    types = section.texts("policyTypes")
+    if not types:
+        types = [INGRESS, EGRESS] if section.has("egress") else [INGRESS]
+    for wrong in set(types) - {INGRESS, EGRESS}:
+        section.fault("policyTypes", f"has {wrong!r}", f"{INGRESS} and {EGRESS}")
+    spec = NetworkPolicySpec(
+        name=metadata.stored_name,
+        labels=metadata.labels,
+        tasks=read_selector(section, "podSelector"),
+        limits_ingress=INGRESS in types,
+        limits_egress=EGRESS in types,
+        ingress=_rules(section, "ingress", "from"),
+        egress=_rules(section, "egress", "to"),
+    )
+    section.done()
+    asked.stack(metadata).network_policies.append(spec)
+    return [ObjectName(kind="network policy", name=spec.name)]
+
+
+def _rules(section: Reader, key: str, peers: str) -> Iterator[PolicyRule]:
+    for rule in section.readers(key):
+        yield PolicyRule(
+            peers=[_peer(one) for one in rule.readers(peers)],
+            ports=[_port(one) for one in rule.readers("ports")],
+        )
+
+
+def _peer(item: Reader) -> PolicyPeer:
+    """Read one peer: other pods of the namespace, unless it selects namespaces."""
+    peer = PolicyPeer()
+    block = item.section("ipBlock")
+    if block is not None:
+        peer.subnet = block.text("cidr")
+        getattr(peer, "except").extend(block.texts("except"))  # a word of Python's
+        block.done()
+        return peer
+    peer.tasks.CopyFrom(read_selector(item, "podSelector"))
+    if item.has("namespaceSelector"):
+        peer.stacks.CopyFrom(read_selector(item, "namespaceSelector"))
+    return peer
+
+
+def _port(item: Reader) -> PolicyPort:
+    number, name = read_port(item, "port")
+    return PolicyPort(
+        protocol=item.choice("protocol", PROTOCOLS, PROTOCOL_TCP),
+        port=number,
+        last_port=item.integer("endPort"),
+        name=name,
+    )

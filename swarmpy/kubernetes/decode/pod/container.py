@@ -1,0 +1,107 @@
+"""One container of a pod."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from swarmpy.core.model.protocol import PROTOCOLS as BY_WORD
+from swarmpy.kubernetes.decode.pod.environment import read_environment
+from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
+from swarmpy.kubernetes.decode.pod.resources import read_resources
+from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.security import read_security
+from swarmpy.kubernetes.decode.pod.volume_mount import read_mounts
+from swarmpy.kubernetes.decode.pod.volumes import Show
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import (
+    PROTOCOL_TCP,
+    PUBLISH_MODE_HOST,
+    PUBLISH_MODE_ROUTED,
+    PULL_POLICY_ALWAYS,
+    PULL_POLICY_IF_NOT_PRESENT,
+    PULL_POLICY_NEVER,
+    PortConfig,
+)
+
+PULL_POLICIES = {
+    "Always": PULL_POLICY_ALWAYS,
+    "IfNotPresent": PULL_POLICY_IF_NOT_PRESENT,
+    "Never": PULL_POLICY_NEVER,
+}
+PROTOCOLS = {word.upper(): number for word, number in BY_WORD.items()}
+IGNORED = {
+    "resizePolicy": "a change of resources replaces the pod",
+    "restartPolicyRules": "the pod's restartPolicy holds",
+    "terminationMessagePath": "a container's last lines are in its log",
+    "terminationMessagePolicy": "a container's last lines are in its log",
+}
+REFUSED = {"volumeDevices": "mount the volume as a directory under volumeMounts"}
+_PLACEHOLDER = re.compile(r"<[A-Za-z][\w -]*>")
+
+
+def read_container(
+    pod: Reader, item: Reader, volumes: Mapping[str, Show], scope: PodScope
+) -> tuple[ContainerSpec, list[PortConfig]]:
+    """Return the container, and where it listens."""
+    context = scope.context
+    container = ContainerSpec(
+        name=item.text("name"),
+        image=_image(item),
+        command=item.texts("command"),
+        args=item.texts("args"),
+        working_dir=item.text("workingDir"),
+        tty=item.boolean("tty"),
+        stdin_open=item.boolean("stdin"),
+        stdin_once=item.boolean("stdinOnce"),
+        pull_policy=item.choice("imagePullPolicy", PULL_POLICIES, PULL_POLICY_IF_NOT_PRESENT),
+        expands=True,
+    )
+    if not container.name:
+        item.fault("name", "is missing", "the container's name", "write it")
+    ports = _read_ports(item)
+    named = {port.name: port.target for port in ports if port.name}
+    read_resources(item, container, context)
+    read_environment(item, container, scope)
+    read_mounts(item, container, volumes, context)
+    read_probes(item, container, named)
+    read_hooks(item, container, named, context)
+    read_security(pod, item, container, context)
+    context.ignore(item, IGNORED)
+    item.text("restartPolicy")  # of an init container, which the pod's reader looks at
+    item.done(REFUSED)
+    return container, ports
+
+
+def _image(item: Reader) -> str:
+    image = item.text("image")
+    if not image:
+        item.fault("image", "is missing", "the name of an image", "write it")
+    elif placeholder := _PLACEHOLDER.search(image):
+        what = f"has {placeholder[0]} in it, which no registry knows"
+        name = placeholder[0].strip("<>")
+        item.problems.warn(
+            item.place_of("image"), item.path_of("image"), f"{what}; give it: --set {name}=VALUE"
+        )
+    return image
+
+
+def _read_ports(item: Reader) -> list[PortConfig]:
+    """Return where the container listens: routed there, or opened on its node by a hostPort."""
+    ports = []
+    for section in item.readers(
+        "ports", {"hostIP": "a port of a node answers on all its addresses"}
+    ):
+        port = PortConfig(
+            name=section.text("name"),
+            protocol=section.choice("protocol", PROTOCOLS, PROTOCOL_TCP),
+            target=section.integer("containerPort", 1, least=1),
+            mode=PUBLISH_MODE_ROUTED,
+        )
+        if not section.has("containerPort"):
+            section.fault("containerPort", "is missing", "where the container listens", "write it")
+        if host_port := section.integer("hostPort"):
+            port.mode, port.published = PUBLISH_MODE_HOST, host_port
+        ports.append(port)
+    return ports

@@ -1,0 +1,65 @@
+"""What a pod may ask about itself, as variables (`fieldRef`) or as files (`downwardAPI`)."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.manifest.reader import Reader
+
+INDEX = "$(JOB_COMPLETION_INDEX)"
+"""Which of a job's completions a pod is, for a variable. Files ask for the variable itself."""
+INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
+ESCAPED_BRACES = '{{"{{"}}'
+FIELDS = {
+    "metadata.name": "{{.Task.Hostname}}",
+    "metadata.uid": "{{.Task.ID}}",
+    **dict.fromkeys(
+        (
+            "metadata.annotations['batch.kubernetes.io/job-completion-index']",
+            "metadata.labels['batch.kubernetes.io/job-completion-index']",
+        ),
+        INDEX,
+    ),
+    "metadata.labels['statefulset.kubernetes.io/pod-name']": "{{.Task.Hostname}}",
+    "spec.nodeName": "{{.Node.Hostname}}",
+    "status.hostIP": "{{.Node.Address}}",
+    "status.hostIPs": "{{.Node.Address}}",
+    "status.podIP": "{{.Task.Address}}",
+    "status.podIPs": "{{.Task.Address}}",
+}
+"""Path of a field -> the template that the pod's node fills in."""
+
+
+def literal(text: str) -> str:
+    """Return a text that whoever fills in templates leaves as it is."""
+    return text.replace("{{", ESCAPED_BRACES)
+
+
+def from_literal(text: str) -> str:
+    """Return the text that was passed to `literal`."""
+    return text.replace(ESCAPED_BRACES, "{{")
+
+
+def read_field(section: Reader, scope: PodScope) -> str:
+    """Return the value, or the template, that a reference to a field means."""
+    section.text("apiVersion")
+    path = section.text("fieldPath")
+    section.done()
+    if path == "metadata.namespace":
+        return scope.namespace
+    if path == "spec.serviceAccountName":
+        return "default"
+    if path == "metadata.labels['apps.kubernetes.io/pod-index']":
+        remedy = "take the number at the end of metadata.name"
+        section.fault("fieldPath", "is not told", remedy=remedy)
+    if path in FIELDS:
+        return FIELDS[path]
+    for prefix, texts in (("labels", scope.labels), ("annotations", scope.annotations)):
+        if path == f"metadata.{prefix}":
+            return literal("\n".join(f'{key}="{text}"' for key, text in sorted(texts.items())))
+        start = f"metadata.{prefix}['"
+        if path.startswith(start) and path.endswith("']"):
+            return literal(texts.get(path.removeprefix(start).removesuffix("']"), ""))
+    plain = (one for one in FIELDS if "[" not in one)
+    known = ", ".join([*plain, "metadata.namespace", "metadata.labels['NAME']"])
+    section.fault("fieldPath", f"found {path!r}", f"one of {known}")
+    return ""

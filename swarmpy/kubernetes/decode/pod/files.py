@@ -1,0 +1,151 @@
+"""ConfigMaps and Secrets as files of a pod. They change in place, as in Kubernetes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, MutableSequence, Sequence
+from functools import partial
+from typing import Literal, TypeAlias
+
+from swarmpy.kubernetes.decode.pod.amounts import Tell, read_amount
+from swarmpy.kubernetes.decode.pod.downward_api import INDEX, INDEX_IN_FILES, read_field
+from swarmpy.kubernetes.decode.pod.references import read_reference
+from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec
+from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
+
+Field: TypeAlias = Literal["configs", "secrets"]
+Show: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+
+MODE = "permissions such as 0440, or 288"
+
+
+def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Show]:
+    """Return what reads a volume of one ConfigMap or Secret, whose name is under `key`."""
+
+    def read(_name: str, section: Reader, scope: PodScope) -> Show:
+        files = _files(section, scope, key)
+
+        def show(container: ContainerSpec, mount: VolumeMount) -> None:
+            _show(getattr(container, field), files, mount)
+
+        return show
+
+    return read
+
+
+def downward_volume(name: str, section: Reader, scope: PodScope) -> Show:
+    """Read a volume that tells the pod of itself: each node fills the files in."""
+    mode = section.scalar("defaultMode", MODE, permissions, 0)
+    files = _told(f"{scope.owner}-{name}", section, scope, mode)
+
+    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        _show(container.configs, files, mount)
+
+    return show
+
+
+def _told(name: str, section: Reader, scope: PodScope, mode: int) -> list[FileReference]:
+    """Return the files that tell a pod of itself, which are entries of a config of this name."""
+    spec = ConfigSpec(name=name, template=True)
+    files = []
+    for item in section.readers("items"):
+        path = item.text("path")
+        key = path.replace("/", ".")
+        field, amount = item.section("fieldRef"), item.section("resourceFieldRef")
+        if field is not None:
+            text = read_field(field, scope).replace(INDEX, INDEX_IN_FILES)
+            spec.entries[key] = text.encode()
+        elif amount is not None:
+            scope.later.append(partial(_fill, spec, key, read_amount(amount)))
+        else:
+            item.fault(
+                "fieldRef", "is missing", "what the file tells: fieldRef, or resourceFieldRef"
+            )
+        file_mode = item.scalar("mode", MODE, permissions, mode)
+        files.append(FileReference(name=name, key=key, target=path, mode=file_mode))
+    scope.configs.append(spec)
+    return files
+
+
+def _fill(spec: ConfigSpec, key: str, tell: Tell, containers: Mapping[str, ContainerSpec]) -> None:
+    spec.entries[key] = tell(containers).encode()
+
+
+def projected_volume(name: str, section: Reader, scope: PodScope) -> Show:
+    """Read a volume that holds the files of several ConfigMaps and Secrets."""
+    mode = section.scalar("defaultMode", MODE, permissions, 0)
+    found: list[tuple[Field, list[FileReference]]] = []
+    for number, source in enumerate(section.readers("sources")):
+        fields: tuple[tuple[Field, str], ...] = (("configs", "configMap"), ("secrets", "secret"))
+        for field, key in fields:
+            inner = source.section(key)
+            if inner is not None:
+                found.append((field, _files(inner, scope, "name", mode)))
+                inner.done()
+        told = source.section("downwardAPI")
+        if told is not None:
+            own = f"{scope.owner}-{name}-{number}"
+            found.append(("configs", _told(own, told, scope, mode)))
+            told.done()
+        scope.context.ignore(
+            source,
+            {
+                "serviceAccountToken": "pods are given no token",
+                "clusterTrustBundle": "there is none",
+            },
+        )
+
+    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        for field, files in found:
+            _show(getattr(container, field), files, mount)
+
+    return show
+
+
+def permissions(text: str) -> int | None:
+    """Return permission bits: in octal with a 0 before them, as YAML 1.1 has it, else a number."""
+    digits = text.removeprefix("0o")
+    base = 8 if text.startswith("0") else 10
+    try:
+        found = int(digits, base)
+    except ValueError:
+        return None
+    return found if 0 <= found <= 0o777 else None
+
+
+def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[FileReference]:
+    """Return what is shown; targets are below the place where the volume is mounted."""
+    whole = read_reference(section, scope.namespace, key)
+    whole.mode = section.scalar("defaultMode", MODE, permissions, mode)
+    whole.on_change = FILE_CHANGE_LIVE
+    whole.optional = section.boolean("optional")
+    files = []
+    for item in section.readers("items"):
+        one = FileReference()
+        one.CopyFrom(whole)
+        one.key, one.target = item.text("key"), item.text("path")
+        one.mode = item.scalar("mode", MODE, permissions, whole.mode)
+        files.append(one)
+    return files or [whole]
+
+
+def _show(
+    shown: MutableSequence[FileReference], files: Sequence[FileReference], mount: VolumeMount
+) -> None:
+    """Add the files at the mount's path; with a sub-path, the file or directory that it names."""
+    for file in files:
+        one = FileReference()
+        one.CopyFrom(file)
+        if not mount.sub_path:
+            one.target = f"{mount.path}/{file.target}" if file.target else mount.path
+        elif file.target in {"", mount.sub_path}:
+            one.key = file.key or mount.sub_path
+            one.target = mount.path
+            one.ClearField("on_change")  # such a file stays as it is, in Kubernetes, too
+        elif file.target.startswith(f"{mount.sub_path}/"):
+            one.target = mount.path + file.target.removeprefix(mount.sub_path)
+        else:
+            continue
+        shown.append(one)

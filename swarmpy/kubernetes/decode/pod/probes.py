@@ -1,0 +1,143 @@
+"""Probes and hooks of a container."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TypeAlias
+
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.pod.port import read_port
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction
+
+Ports: TypeAlias = Mapping[str, int]
+"""What a container calls its ports -> their numbers."""
+SCHEMES = {"HTTP": False, "HTTPS": True}
+
+
+def read_probes(item: Reader, container: ContainerSpec, named: Ports) -> None:
+    """Fill in the three probes."""
+    for key, target in (
+        ("startupProbe", container.startup_probe),
+        ("readinessProbe", container.readiness_probe),
+        ("livenessProbe", container.liveness_probe),
+    ):
+        section = item.section(key)
+        if section is not None:
+            target.CopyFrom(_probe(section, named))
+
+
+def read_hooks(item: Reader, container: ContainerSpec, named: Ports, context: Context) -> None:
+    """Fill in what `lifecycle` says."""
+    lifecycle = item.section("lifecycle")
+    if lifecycle is None:
+        return
+    for key, target in (("postStart", container.post_start), ("preStop", container.pre_stop)):
+        section = lifecycle.section(key)
+        if section is not None:
+            target.CopyFrom(_hook(section, named))
+    context.ignore(lifecycle, {"stopSignal": "the image's own is sent"})
+    lifecycle.done()
+
+
+def port_of(item: Reader, key: str, named: Ports) -> int:
+    """Return the port that is given by its number, or by its name in this container."""
+    number, name = read_port(item, key)
+    if number or name in named:
+        return number or named[name]
+    expected = "a port's number" + (f", or one of {', '.join(named)}" if named else "")
+    item.fault(key, f"found {name!r}" if name else "is missing", expected)
+    return 1
+
+
+def _probe(section: Reader, named: Ports) -> Probe:
+    probe = Probe(
+        initial_delay_s=section.integer("initialDelaySeconds"),
+        period_s=section.integer("periodSeconds"),
+        timeout_s=section.integer("timeoutSeconds"),
+        success_threshold=section.integer("successThreshold"),
+        failure_threshold=section.integer("failureThreshold"),
+        grace_s=section.integer("terminationGracePeriodSeconds"),
+    )
+    match _one_of(section, "exec", "httpGet", "tcpSocket", "grpc"):
+        case "exec":
+            probe.exec.CopyFrom(_exec(section))
+        case "httpGet":
+            probe.http_get.CopyFrom(_http(section, named))
+        case "tcpSocket":
+            probe.tcp_socket.CopyFrom(_tcp(section, named))
+        case "grpc":
+            probe.grpc.CopyFrom(_grpc(section))
+        case _:
+            pass  # recorded already
+    section.done()
+    return probe
+
+
+def _hook(section: Reader, named: Ports) -> Hook:
+    hook = Hook()
+    match _one_of(section, "exec", "httpGet", "sleep"):
+        case "exec":
+            hook.exec.CopyFrom(_exec(section))
+        case "httpGet":
+            hook.http_get.CopyFrom(_http(section, named))
+        case "sleep":
+            sleep = section.section("sleep")
+            seconds = sleep.integer("seconds") if sleep else 0
+            hook.exec.CopyFrom(ExecAction(command=["sleep", str(seconds)]))
+        case _:
+            pass  # recorded already
+    section.done({"tcpSocket": "it never did anything; use exec or httpGet"})
+    return hook
+
+
+def _one_of(section: Reader, *actions: str) -> str:
+    given = [key for key in actions if section.has(key)]
+    if len(given) != 1:
+        what = f"has {' and '.join(given)}" if given else "says not what to do"
+        section.problems.add(section.place, section.path, what, f"one of {', '.join(actions)}")
+    return given[0] if given else ""
+
+
+def _exec(section: Reader) -> ExecAction:
+    inner = section.section("exec")
+    if inner is None:
+        return ExecAction()
+    action = ExecAction(command=inner.texts("command"))
+    inner.done()
+    return action
+
+
+def _http(section: Reader, named: Ports) -> HttpAction:
+    inner = section.section("httpGet")
+    if inner is None:
+        return HttpAction()
+    action = HttpAction(
+        port=port_of(inner, "port", named),
+        path=inner.text("path"),
+        tls=inner.choice("scheme", SCHEMES, default=False),
+        host=inner.text("host"),
+    )
+    for header in inner.readers("httpHeaders"):
+        action.headers[header.text("name")] = header.text("value")
+    inner.done()
+    return action
+
+
+def _tcp(section: Reader, named: Ports) -> TcpAction:
+    inner = section.section("tcpSocket")
+    if inner is None:
+        return TcpAction()
+    action = TcpAction(port=port_of(inner, "port", named))
+    inner.done({"host": "the pod itself is asked"})
+    return action
+
+
+def _grpc(section: Reader) -> GrpcAction:
+    inner = section.section("grpc")
+    if inner is None:
+        return GrpcAction()
+    action = GrpcAction(port=inner.integer("port", 1, least=1), service=inner.text("service"))
+    inner.done()
+    return action

@@ -1,0 +1,98 @@
+"""Whose rights a container runs with, and what it shares with its node."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions
+
+IGNORED = {
+    "fsGroupChangePolicy": "volumes keep their owner",
+    "procMount": "the engine's own way holds",
+    "seLinuxChangePolicy": "files keep their labels",
+    "supplementalGroupsPolicy": "a container has the groups of its image, too",
+    "windowsOptions": "containers are Linux's",
+}
+PROFILES = {name: name for name in ("RuntimeDefault", "Unconfined", "Localhost")}
+
+
+def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: Context) -> None:
+    """Fill in user and rights: what a container says comes before what its pod does."""
+    host = HostOptions(
+        pid="host" if pod.boolean("hostPID") else "",
+        ipc="host" if pod.boolean("hostIPC") else "",
+    )
+    user = group = ""
+    non_root = False
+    options: dict[str, str] = {}
+    for holder in (pod, item):
+        section = holder.section("securityContext")
+        if section is None:
+            continue
+        user = section.text("runAsUser", user)
+        group = section.text("runAsGroup", group)
+        non_root = section.boolean("runAsNonRoot", default=non_root)
+        if section.boolean("runAsNonRoot") and user == "0":
+            section.fault(
+                "runAsNonRoot", "is given, and the user is 0", remedy="remove one of them"
+            )
+        options |= _options(section, context)
+        if holder is pod:
+            _read_groups(section, host)
+        else:
+            _read_rights(section, container, host)
+        context.ignore(section, IGNORED)
+        section.done()
+    container.run_as_non_root = non_root and not user
+    if user or group:
+        container.user = f"{user or 0}:{group}" if group else user
+    host.security_options.extend(
+        f"{name}={value}" if value else name for name, value in options.items()
+    )
+    if host.ByteSize():
+        container.host.CopyFrom(host)
+
+
+def _read_groups(section: Reader, host: HostOptions) -> None:
+    """Fill in what only a pod says. Its volumes keep their owner: processes join the group."""
+    host.groups.extend(section.texts("supplementalGroups"))
+    if section.has("fsGroup"):
+        host.groups.append(section.text("fsGroup"))
+    for sysctl in section.readers("sysctls"):
+        host.sysctls[sysctl.text("name")] = sysctl.text("value")
+
+
+def _read_rights(section: Reader, container: ContainerSpec, host: HostOptions) -> None:
+    container.read_only = section.boolean("readOnlyRootFilesystem")
+    host.privileged = section.boolean("privileged")
+    if host.privileged:
+        place, path = section.place_of("privileged"), section.path_of("privileged")
+        section.problems.warn(place, path, "it may do to its node whatever root may")
+    capabilities = section.section("capabilities")
+    if capabilities is not None:
+        container.cap_add.extend(name.upper() for name in capabilities.texts("add"))
+        container.cap_drop.extend(name.upper() for name in capabilities.texts("drop"))
+        capabilities.done()
+
+
+def _options(section: Reader, context: Context) -> dict[str, str]:
+    """Return what the engine is told of the container's confinement: option -> value."""
+    found = {}
+    if not section.boolean("allowPrivilegeEscalation", default=True):
+        found["no-new-privileges"] = ""
+    for key, option in (("seccompProfile", "seccomp"), ("appArmorProfile", "apparmor")):
+        profile = section.section(key)
+        if profile is None:
+            continue
+        kind = profile.choice("type", PROFILES, "RuntimeDefault")
+        if kind == "Unconfined":
+            found[option] = "unconfined"
+        elif kind == "Localhost" and option == "apparmor":
+            found[option] = profile.text("localhostProfile")
+        else:
+            context.ignore(profile, {"localhostProfile": "the engine's own profile holds"})
+        profile.done()
+    labels = section.section("seLinuxOptions")
+    if labels is not None:
+        found |= {f"label={key}:{text}": "" for key, text in labels.texts_by_key().items()}
+    return found

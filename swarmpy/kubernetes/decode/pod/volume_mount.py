@@ -1,0 +1,74 @@
+"""Where a container mounts a volume."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from swarmpy.core.container.variables import expand
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import ContainerSpec
+
+IGNORED = {"recursiveReadOnly": "the engine decides"}
+PROPAGATIONS = {"None": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeMount:
+    path: str
+    sub_path: str
+    read_only: bool
+    propagation: str
+    item: Reader
+
+    @property
+    def key(self) -> str:
+        """Which says what part of the volume is mounted."""
+        return "subPathExpr" if self.item.has("subPathExpr") else "subPath"
+
+    def fault(self, what: str, remedy: str) -> None:
+        """Record what is wrong with mounting this part of the volume."""
+        self.item.fault(self.key, what, remedy=remedy)
+
+    def warn(self, message: str) -> None:
+        where = self.item
+        where.problems.warn(where.place_of(self.key), where.path_of(self.key), message)
+
+
+def read_mounts(
+    item: Reader,
+    container: ContainerSpec,
+    volumes: Mapping[str, Callable[[ContainerSpec, VolumeMount], None]],
+    context: Context,
+) -> None:
+    """Let a container have what its volumeMounts name."""
+    for path, value in item.items("volumeMounts"):
+        mount = Reader(value, path, item.problems)
+        name, target = mount.text("name"), mount.text("mountPath")
+        context.ignore(mount, IGNORED)
+        found = VolumeMount(
+            path=target.rstrip("/") or target,
+            sub_path=_sub_path(mount, container).strip("/"),
+            read_only=mount.boolean("readOnly"),
+            propagation=mount.choice("mountPropagation", PROPAGATIONS, ""),
+            item=mount,
+        )
+        mount.done()
+        if not target.startswith("/"):
+            mount.fault("mountPath", f"found {target!r}", "an absolute path in the container")
+        elif name in volumes:
+            volumes[name](container, found)
+        else:
+            remedy = f"add it under the pod's volumes: - name: {name or 'NAME'}"
+            mount.fault("name", f"volume {name!r} is not declared", remedy=remedy)
+
+
+def _sub_path(mount: Reader, container: ContainerSpec) -> str:
+    """Return the part that is mounted; what it has of the pod itself is left to the pod's node."""
+    found = expand(mount.text("subPathExpr"), container.environment)
+    if "$(" in found:
+        mount.fault(
+            "subPathExpr", f"found {found!r}", "variables that env gives a value or a field"
+        )
+    return mount.text("subPath") or found

@@ -1,0 +1,181 @@
+"""The volumes of a pod, and what a container that mounts one of them is shown."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from swarmpy.core.container.template import is_template
+from swarmpy.kubernetes.decode.pod.files import downward_volume, file_volume, projected_volume
+from swarmpy.kubernetes.decode.pod.references import stored
+from swarmpy.kubernetes.decode.pod.resources import AMOUNT
+from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
+from swarmpy.kubernetes.decode.quantity import whole
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ContainerSpec, VolumeSpec
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
+
+Show: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+"""Lets a container have a volume where it mounts it."""
+OF_OTHERS = (
+    *("awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flocker"),
+    *("gcePersistentDisk", "glusterfs", "iscsi", "photonPersistentDisk", "portworxVolume"),
+    *("quobyte", "rbd", "scaleIO", "storageos", "vsphereVolume"),
+)
+"""Disks that no node can attach: a volume of the swarm takes their place."""
+REFUSED = {
+    "csi": "use a persistentVolumeClaim, nfs or hostPath",
+    "flexVolume": "use a persistentVolumeClaim, nfs or hostPath",
+    "gitRepo": "let an init container clone it into an emptyDir",
+    "image": "let an init container copy it into an emptyDir",
+}
+_NO_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
+
+
+def read_volumes(pod: Reader, scope: PodScope) -> Mapping[str, Show]:
+    """Return the pod's volumes by name."""
+    found = {name: _claimed(claim, scope) for name, claim in scope.claims.items()}
+    for volume in pod.readers("volumes", REFUSED):
+        name = volume.text("name")
+        if not name:
+            volume.fault("name", "is missing", "a name for volumeMounts", "write it")
+        found[name] = _read(name, volume, scope)
+    return found
+
+
+def _read(name: str, volume: Reader, scope: PodScope) -> Show:
+    for key, read in SOURCES.items():
+        section = volume.section(key)
+        if section is not None:
+            show = read(name, section, scope)
+            section.done()
+            return show
+    for key in OF_OTHERS:
+        if volume.has(key):
+            place, path = volume.place_of(key), volume.path_of(key)
+            what = (
+                "cannot be attached: it is a new volume on the node where its first pod is placed"
+            )
+            volume.problems.warn(place, path, what)
+            spec = VolumeSpec(name=f"{scope.owner}-{name}", scope=VOLUME_SCOPE_PINNED)
+            scope.volumes.append(spec)
+            return _claimed(spec.name, scope)
+    return _empty(name, in_memory=False, size_bytes=0)
+
+
+def _read_empty(name: str, section: Reader, _scope: PodScope) -> Show:
+    in_memory = section.choice("medium", {"": False, "Memory": True}, default=False)
+    size_bytes = section.scalar("sizeLimit", AMOUNT, whole, 0)
+    return _empty(name, in_memory=in_memory, size_bytes=size_bytes if in_memory else 0)
+
+
+def _empty(name: str, *, in_memory: bool, size_bytes: int) -> Show:
+    """Each part that is asked for is a volume of its own."""
+    parts: set[str] = set()
+
+    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        parts.add(mount.sub_path)
+        if mount.sub_path and "" in parts:
+            what = "what containers write here is not seen where all of the volume is mounted"
+            mount.warn(f"{what}, nor the reverse; mount all of it in each")
+        source = _NO_NAME.sub("-", f"{name}-{mount.sub_path}").strip("-")
+        container.mounts.append(
+            Mount(
+                type=MOUNT_TYPE_EPHEMERAL,
+                source=source,
+                target=mount.path,
+                read_only=mount.read_only,
+                in_memory=in_memory,
+                tmpfs_bytes=size_bytes,
+            )
+        )
+
+    return show
+
+
+def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Show:
+    path = section.text("path")
+    is_made = section.text("type") in {"", "DirectoryOrCreate"}
+
+    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        source = f"{path.rstrip('/')}/{mount.sub_path}" if mount.sub_path else path
+        container.mounts.append(
+            Mount(
+                type=MOUNT_TYPE_BIND,
+                source=source,
+                target=mount.path,
+                read_only=mount.read_only,
+                propagation=mount.propagation,
+                create=is_made,
+            )
+        )
+
+    return show
+
+
+def _read_claim(_name: str, section: Reader, scope: PodScope) -> Show:
+    claim = section.text("claimName")
+    if not claim:
+        section.fault("claimName", "is missing", "a PersistentVolumeClaim's name", "write it")
+    return _claimed(stored(scope.namespace, claim), scope, read_only=section.boolean("readOnly"))
+
+
+def _read_nfs(name: str, section: Reader, scope: PodScope) -> Show:
+    """Each node mounts it for itself."""
+    server, path = section.text("server"), section.text("path")
+    spec = VolumeSpec(name=f"{scope.owner}-{name}", options=nfs_options(server, path))
+    scope.volumes.append(spec)
+    return _claimed(spec.name, scope, read_only=section.boolean("readOnly"))
+
+
+def nfs_options(server: str, path: str) -> dict[str, str]:
+    """Return what the engine's own driver needs to mount a share."""
+    return {"type": "nfs", "o": f"addr={server}", "device": f":{path}"}
+
+
+def _claimed(volume: str, scope: PodScope, *, read_only: bool = False) -> Show:
+    """Where a part of it is asked for, all of it is mounted. That is the same to pods that all ask
+    for one part.
+    """
+    is_of_one_pod = volume in scope.claims.values()
+
+    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        if mount.sub_path:
+            only = scope.context.parts.setdefault(volume, mount.sub_path)
+            if only != mount.sub_path:
+                what = f"all of the volume is mounted, also where {only!r} is asked for"
+                mount.fault(what, "give each part a PersistentVolumeClaim of its own")
+            elif is_template(mount.sub_path) and not is_of_one_pod:
+                what = "all of the volume is mounted, so pods would write into each other's files"
+                mount.fault(what, "give each a claim: a StatefulSet has volumeClaimTemplates")
+            scope.context.ignore(mount.item, {mount.key: "the whole volume is mounted"})
+        container.mounts.append(
+            Mount(
+                type=MOUNT_TYPE_VOLUME,
+                source=volume,
+                target=mount.path,
+                read_only=read_only or mount.read_only,
+            )
+        )
+
+    return show
+
+
+def _read_ephemeral(name: str, section: Reader, scope: PodScope) -> Show:
+    scope.context.ignore(section, {"volumeClaimTemplate": "it is a volume of the pod's node"})
+    return _empty(name, in_memory=False, size_bytes=0)
+
+
+SOURCES: Mapping[str, Callable[[str, Reader, PodScope], Show]] = {
+    "emptyDir": _read_empty,
+    "hostPath": _read_host_path,
+    "persistentVolumeClaim": _read_claim,
+    "nfs": _read_nfs,
+    "ephemeral": _read_ephemeral,
+    "configMap": file_volume("configs", "name"),
+    "secret": file_volume("secrets", "secretName"),
+    "downwardAPI": downward_volume,
+    "projected": projected_volume,
+}

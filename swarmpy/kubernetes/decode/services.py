@@ -1,0 +1,120 @@
+"""Services: a name and an address that lead to all pods with certain labels."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.asked import PODS, Asked
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
+from swarmpy.kubernetes.decode.pod.port import read_port
+from swarmpy.kubernetes.decode.selector import read_selected_labels
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.specs_pb2 import (
+    CLIENT_ADDRESS_KEPT,
+    CLIENT_ADDRESS_LOCAL_ONLY,
+    ENDPOINT_MODE_DNS,
+    BalancedPort,
+    LoadBalancerSpec,
+)
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP
+
+TYPES = {name: name for name in ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")}
+PUBLISHED = ("NodePort", "LoadBalancer")
+ADDRESSES = {"Cluster": CLIENT_ADDRESS_KEPT, "Local": CLIENT_ADDRESS_LOCAL_ONLY}
+AFFINITIES = {"None": False, "ClientIP": True}
+AFFINITY_S = 10_800
+HEADLESS = "None"
+ANYBODY = {"0.0.0.0/0", "::/0"}
+IGNORED = {
+    "allocateLoadBalancerNodePorts": "a port that is published answers on every node",
+    "clusterIPs": "its address is chosen by the swarm",
+    "healthCheckNodePort": "nodes tell each other who has a pod",
+    "internalTrafficPolicy": "every ready pod is reached",
+    "ipFamilies": "addresses are IPv4",
+    "ipFamilyPolicy": "addresses are IPv4",
+    "loadBalancerClass": "every node answers",
+    "topologyKeys": "every ready pod is reached",
+    "trafficDistribution": "every ready pod is reached",
+}
+
+
+def read_service(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    section = item.section("spec")
+    spec = LoadBalancerSpec(
+        name=metadata.stored_name, labels=metadata.labels, annotations=metadata.notes
+    )
+    if section is None:
+        item.fault("spec", "is missing", "ports and a selector")
+        return []
+    kind = section.choice("type", TYPES, "ClusterIP")
+    selector = section.section("selector")
+    if selector is not None:
+        spec.selector.update(read_selected_labels(selector))
+    spec.networks.add(network=PODS)
+    asked.networks.add(PODS)
+    if kind == "ExternalName":
+        spec.external_name = section.text("externalName")
+        if not spec.external_name:
+            section.fault("externalName", "is missing", "the name that is meant", "write it")
+    _read_address(section, spec, context)
+    spec.external_addresses.extend(
+        dict.fromkeys(filter(None, [*section.texts("externalIPs"), section.text("loadBalancerIP")]))
+    )
+    for port in section.readers("ports"):
+        spec.ports.append(_port(port, kind))
+        if kind == "LoadBalancer":
+            context.ignore(port, {"nodePort": "every node answers at the port itself"})
+    spec.client_address = section.choice("externalTrafficPolicy", ADDRESSES, CLIENT_ADDRESS_KEPT)
+    spec.affinity_s = _affinity_s(section)
+    spec.unready = section.boolean("publishNotReadyAddresses")
+    if not set(section.texts("loadBalancerSourceRanges")) <= ANYBODY:
+        what = "is not supported, and would keep people out"
+        section.fault("loadBalancerSourceRanges", what, remedy="say it in a NetworkPolicy instead")
+    context.ignore(section, IGNORED)
+    section.done()
+    asked.stack(metadata).load_balancers.append(spec)
+    return [ObjectName(kind="load balancer", name=spec.name)]
+
+
+def _read_address(section: Reader, spec: LoadBalancerSpec, context: Context) -> None:
+    address = section.text("clusterIP")
+    if address == HEADLESS:
+        spec.mode = ENDPOINT_MODE_DNS
+    elif address:
+        context.ignore(section, {"clusterIP": "its address is chosen by the swarm"})
+
+
+def _affinity_s(section: Reader) -> float:
+    """Return 0 where each connection may reach another pod."""
+    wanted = section.choice("sessionAffinity", AFFINITIES, default=False)
+    config = section.section("sessionAffinityConfig")
+    client = None if config is None else config.section("clientIP")
+    seconds = AFFINITY_S
+    if config is not None and client is not None:
+        seconds = client.integer("timeoutSeconds", AFFINITY_S, least=1)
+        client.done()
+    if config is not None:
+        config.done()
+    return seconds if wanted else 0
+
+
+def _port(port: Reader, kind: str) -> BalancedPort:
+    """Return one port. That of a LoadBalancer answers on every node as it is: there is no other
+    machine in front.
+    """
+    found = BalancedPort(
+        name=port.text("name"),
+        protocol=port.choice("protocol", PROTOCOLS, PROTOCOL_TCP),
+        port=port.integer("port", 1, least=1),
+    )
+    found.target, found.target_name = read_port(port, "targetPort")
+    port.text("appProtocol")  # a hint for others
+    node_port = port.integer("nodePort", 1, least=1) if port.has("nodePort") else 0
+    found.published = found.port if kind == "LoadBalancer" else node_port
+    found.publish = kind in PUBLISHED
+    if not port.has("port"):
+        port.fault("port", "is missing", "the port that the Service answers on", "write it")
+    return found

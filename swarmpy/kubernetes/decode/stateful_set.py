@@ -1,0 +1,82 @@
+"""StatefulSets: pods with lasting names, each with volumes of its own."""
+
+from __future__ import annotations
+
+from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.kubernetes.decode.context import Context
+from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
+from swarmpy.kubernetes.decode.strategy import read_update_strategy
+from swarmpy.kubernetes.decode.volume_claims import read_claim_spec
+from swarmpy.kubernetes.decode.workload import (
+    add_service,
+    check_selector,
+    new_service,
+    read_template,
+)
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.specs_pb2 import (
+    VOLUME_RETENTION_DELETE,
+    VOLUME_RETENTION_RETAIN,
+    VOLUME_SCOPE_SLOT,
+    ServiceSpec,
+    VolumeSpec,
+)
+
+ORDERS = {"OrderedReady": False, "Parallel": True}
+RETENTIONS = {"Retain": VOLUME_RETENTION_RETAIN, "Delete": VOLUME_RETENTION_DELETE}
+
+
+def read_stateful_set(
+    item: Reader, metadata: Metadata, context: Context, asked: Asked
+) -> list[ObjectName]:
+    section = item.section("spec")
+    if section is None:
+        item.fault("spec", "is missing", "what it keeps running")
+        return []
+    spec = new_service(metadata)
+    spec.stateful.replicas = section.integer("replicas", 1)
+    if not section.has("replicas"):
+        asked.unsized.append(spec.name)
+    spec.stateful.hostname = metadata.name
+    spec.stateful.parallel = section.choice("podManagementPolicy", ORDERS, default=False)
+    ordinals = section.section("ordinals")
+    if ordinals is not None:
+        spec.stateful.first_ordinal = ordinals.integer("start")
+        ordinals.done()
+    read_update_strategy(section, spec, context)
+    section.text("serviceName")  # the Service itself says which pods are behind it
+    spec.revisions_kept = section.integer("revisionHistoryLimit", 10)
+    claims = _read_claims(section, spec, context)
+    names = {claim: volume.name for claim, volume in claims.items()}
+    scope = read_template(section, spec, metadata, context, names)
+    check_selector(section, scope.labels)
+    section.done()
+    asked.stack(metadata).volumes.extend(claims.values())
+    return add_service(asked, metadata, spec, scope)
+
+
+def _read_claims(section: Reader, spec: ServiceSpec, context: Context) -> dict[str, VolumeSpec]:
+    """Return claim -> the volume that each of the pods gets for it."""
+    retention = section.section("persistentVolumeClaimRetentionPolicy")
+    deleted = scaled = VOLUME_RETENTION_RETAIN
+    if retention is not None:
+        deleted = retention.choice("whenDeleted", RETENTIONS, deleted)
+        scaled = retention.choice("whenScaled", RETENTIONS, scaled)
+        retention.done()
+    found = {}
+    for template in section.readers("volumeClaimTemplates"):
+        template.text("apiVersion")
+        template.text("kind")
+        template.value("status")
+        claim = read_metadata(template, context, is_whole=False)
+        volume = VolumeSpec(
+            name=f"{spec.name}-{claim.name}",
+            labels=claim.labels,
+            scope=VOLUME_SCOPE_SLOT,
+            when_deleted=deleted,
+            when_scaled=scaled,
+        )
+        read_claim_spec(template, context)
+        found[claim.name] = volume
+    return found

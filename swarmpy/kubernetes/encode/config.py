@@ -1,0 +1,65 @@
+"""Configs as ConfigMaps, secrets as Secrets; of several versions the newest.
+
+What is in a secret never leaves the managers but for its tasks: its keys are there, with null in
+the place of what they hold, and `sizes` says how many bytes that is.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Any, TypeVar
+
+from swarmpy.core.model.file_versions import contents, family_of, newest_of
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.pb.objects_pb2 import Config, Secret
+
+R = TypeVar("R", Config, Secret)
+
+ONLY_KEY = "data"
+"""What the content of a config or secret without keys is under."""
+
+
+def config_maps(swarm: Swarm) -> Iterator[Object]:
+    rows: Iterable[Config] = swarm.rows("configs")
+    for row in _newest(rows):
+        text, binary = {}, {}
+        for key, data in contents(row.spec).items():
+            try:
+                text[key or ONLY_KEY] = data.decode()
+            except UnicodeDecodeError:
+                binary[key or ONLY_KEY] = base64.b64encode(data).decode()
+        kept = given(data=text, binaryData=binary)
+        yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": _metadata(swarm, row), **kept}
+
+
+def secrets(swarm: Swarm) -> Iterator[Object]:
+    rows: Iterable[Secret] = swarm.rows("secrets")
+    for row in _newest(rows):
+        sizes = {key or ONLY_KEY: length for key, length in sorted(row.sizes.items())}
+        yield {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": _metadata(swarm, row),
+            "type": "Opaque",
+            "data": dict.fromkeys(sizes),
+            "sizes": sizes,
+        }
+
+
+def _newest(rows: Iterable[R]) -> Iterator[R]:
+    families: defaultdict[tuple[str, str], list[R]] = defaultdict(list)
+    for row in rows:
+        families[row.stack_id, family_of(row)].append(row)
+    for versions in families.values():
+        newest = newest_of(versions)
+        if newest is not None:
+            yield newest
+
+
+def _metadata(swarm: Swarm, row: Config | Secret) -> dict[str, Any]:
+    name, namespace = swarm.name(family_of(row), row.stack_id), swarm.namespace(row.stack_id)
+    return metadata(row, name, namespace=namespace, labels=row.spec.labels)

@@ -1,0 +1,113 @@
+"""What routes do besides leading on, as the annotations of an Ingress that ask for the same."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from swarmpy.kubernetes.decode.ingress_annotations import (
+    ALL,
+    ANY_CASE,
+    BALANCING,
+    FRONT_PAGE,
+    ISSUERS,
+    NGINX,
+    REST,
+    UNSAID,
+)
+from swarmpy.kubernetes.encode.fields import size, whole
+from swarmpy.pb.http_pb2 import (
+    BALANCING_CLIENT_HASH,
+    HTTP_VERSION_2,
+    PATH_MATCH_EXACT,
+    PATH_MATCH_PREFIX,
+    PATH_MATCH_REGEX,
+    BackendPolicy,
+    HttpFilter,
+    HttpMatch,
+    RouteSpec,
+)
+
+BALANCED = {number: word for word, number in BALANCING.items() if number}
+
+
+def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
+    """Return name -> value. One tells what no other can, so that it is not lost unseen."""
+    found: dict[str, str] = {}
+    unsaid: set[str] = set()
+    for route in routes:
+        if route.HasField("tls"):
+            found[f"{NGINX}ssl-redirect"] = str(route.tls.redirect).lower()
+            if route.tls.acme:
+                found[ISSUERS[0]] = "acme"
+            if route.tls.hsts_s:
+                unsaid.add("hsts")
+        if len(route.backends) > 1:
+            unsaid.add("weights")
+        for said in (*_of_policy(route.policy), *_of_filters(route.filters), *_of_matches(route)):
+            if isinstance(said, str):
+                unsaid.add(said)
+            else:
+                found[f"{NGINX}{said[0]}"] = said[1]
+    if unsaid:
+        found[UNSAID] = ", ".join(sorted(unsaid))
+    return found
+
+
+def pattern_of(match: HttpMatch) -> str:
+    """Return what an Ingress said as a pattern; "" where it was none."""
+    is_one = match.path_match == PATH_MATCH_REGEX and match.path.startswith(ANY_CASE)
+    return match.path.removeprefix(ANY_CASE).removesuffix(REST) if is_one else ""
+
+
+def _of_policy(policy: BackendPolicy) -> Iterator[tuple[str, str] | str]:
+    for field, value in policy.ListFields():
+        if field.name == "sticky_cookie":
+            yield "affinity", "cookie"
+            yield "session-cookie-name", value
+        elif field.name == "max_body_bytes":
+            yield "proxy-body-size", size(value).removesuffix("i").lower()
+        elif field.name == "timeout_s":
+            yield "proxy-read-timeout", f"{whole(value)}s"
+        elif field.name == "version" and value == HTTP_VERSION_2:
+            yield "backend-protocol", "GRPC"
+        elif field.name == "balancing" and value == BALANCING_CLIENT_HASH:
+            yield "upstream-hash-by", "$remote_addr"
+        elif field.name == "balancing" and value in BALANCED:
+            yield "load-balance", BALANCED[value]
+        else:
+            yield field.name
+
+
+def _of_filters(filters: Sequence[HttpFilter]) -> Iterator[tuple[str, str] | str]:
+    for one in filters:
+        kind = one.WhichOneof("filter") or ""
+        limit, redirect = one.rate_limit, one.redirect
+        if kind == "replace_prefix":
+            yield "rewrite-target", one.replace_prefix
+        elif kind == "ip_allow_list":
+            yield "whitelist-source-range", ",".join(one.ip_allow_list.ranges)
+        elif kind == "rate_limit" and limit.period_s in {1, 60} and limit.average:
+            yield "limit-rps" if limit.period_s == 1 else "limit-rpm", str(whole(limit.average))
+            yield "limit-burst-multiplier", str(whole(limit.burst / limit.average))
+        elif kind == "redirect" and redirect.regex == FRONT_PAGE:
+            yield "app-root", redirect.replacement.removeprefix("${1}")
+        elif kind == "redirect" and redirect.regex == ALL:
+            word = "permanent" if redirect.permanent else "temporal"
+            yield f"{word}-redirect", redirect.replacement
+        else:
+            yield kind
+
+
+def _of_matches(route: RouteSpec) -> Iterator[tuple[str, str] | str]:
+    for match in route.matches:
+        for header in match.headers:
+            yield "canary-by-header", header.name
+            yield "canary-by-header-value", header.value
+        if pattern_of(match):
+            yield "use-regex", "true"
+        elif match.path_match not in {PATH_MATCH_PREFIX, PATH_MATCH_EXACT}:
+            yield "path_match"
+        if match.methods:
+            yield "methods"
+        if match.clients:
+            yield "clients"

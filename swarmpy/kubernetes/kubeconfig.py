@@ -1,0 +1,43 @@
+"""The file by which kubectl and its like find a swarm, and show who asks.
+
+Source: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
+"""
+
+from __future__ import annotations
+
+import base64
+
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.rpc.address import join_address
+from swarmpy.security.names import MANAGER_NAME
+from swarmpy.security.node_identity import NodeIdentity
+
+PORT = 6443
+"""Where managers answer, unless they were told otherwise."""
+CLUSTER = "swarm"
+
+
+def kubeconfig(manager: str, user: str, namespace: str, identity: NodeIdentity) -> Object:
+    """Return what the file says. `manager` is the address of one: any of them answers for all."""
+    cluster = {
+        "server": f"https://{join_address(manager, PORT)}",
+        "tls-server-name": MANAGER_NAME,
+        "certificate-authority-data": _encoded(identity.ca_certificate_pem),
+    }
+    shown = {
+        "client-certificate-data": _encoded(identity.certificate_pem),
+        "client-key-data": _encoded(identity.key_pem),
+    }
+    context = {"cluster": CLUSTER, "user": user, "namespace": namespace}
+    return {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": CLUSTER, "cluster": cluster}],
+        "users": [{"name": user, "user": shown}],
+        "contexts": [{"name": CLUSTER, "context": context}],
+        "current-context": CLUSTER,
+    }
+
+
+def _encoded(pem: bytes) -> str:
+    return base64.b64encode(pem).decode()

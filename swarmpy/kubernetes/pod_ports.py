@@ -1,0 +1,96 @@
+"""Opens TCP connections to a pod's ports through the managers, so that any machine can use them."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, closing, suppress
+from typing import Final, TypeAlias
+
+from swarmpy.client.client import Client
+from swarmpy.core.network.node_ports import node_port
+from swarmpy.errors import SwarmPyError, Unavailable, WrongState
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.task_group import TaskGroup
+
+CONNECT_S: Final = 5.0
+PIECE_BYTES: Final = 64 * 1024
+
+Ends: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class PodPorts:
+    """The ports of one pod; see `pod_ports`."""
+
+    def __init__(self, client: Client, pod: Object, task: Task, group: TaskGroup) -> None:
+        self._client = client
+        self._host = pod["status"].get("hostIP", "")
+        self._task = task
+        self._group = group
+        self.relays: set[asyncio.Task[None]] = set()
+
+    async def connect(self, port: int) -> Ends:
+        """Return a connection, which the caller closes.
+
+        Raises:
+            NotFound: the pod does not declare the port.
+            PermissionDenied: the caller may not create pods/portforward.
+            Unavailable: the pod does not accept the connection.
+        """
+        ours, theirs = socket.socketpair()
+        opened: asyncio.Future[SwarmPyError | None] = asyncio.get_running_loop().create_future()
+        relay = self._group.create_task(self._relay(port, theirs, opened))
+        self.relays.add(relay)
+        relay.add_done_callback(self.relays.discard)
+        with ours:
+            error = await asyncio.shield(opened)
+            if error is None:
+                return await asyncio.open_connection(sock=ours.dup())
+        if isinstance(error, WrongState):  # an older leader, whose nodes' ports are still open
+            return await self._connect_directly(port)
+        raise error
+
+    async def _relay(
+        self, port: int, sock: socket.socket, opened: asyncio.Future[SwarmPyError | None]
+    ) -> None:
+        reader, writer = await asyncio.open_connection(sock=sock)
+        frames = self._client.port_forward(self._task.id, port, _pieces(reader))
+        try:
+            with closing(writer), suppress(OSError):
+                async with aclosing(frames):
+                    await anext(frames)
+                    opened.set_result(None)
+                    async for frame in frames:
+                        if frame.eof:
+                            writer.write_eof()
+                        else:
+                            writer.write(frame.data)
+                            await writer.drain()
+        except SwarmPyError as error:
+            if not opened.done():
+                opened.set_result(error)
+
+    async def _connect_directly(self, port: int) -> Ends:
+        try:
+            async with asyncio.timeout(CONNECT_S):
+                return await asyncio.open_connection(self._host, node_port(self._task, port))
+        except OSError as error:
+            raise Unavailable(f"port {port}: {error.strerror or 'no answer'}") from error
+
+
+@asynccontextmanager
+async def pod_ports(client: Client, pod: Object, task: Task) -> AsyncIterator[PodPorts]:
+    """Provide a pod's ports. Connections that are still open end with the block."""
+    async with TaskGroup() as group:
+        ports = PodPorts(client, pod, task, group)
+        yield ports
+        for relay in ports.relays:
+            relay.cancel()
+
+
+async def _pieces(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    with suppress(OSError):
+        while data := await reader.read(PIECE_BYTES):
+            yield data

@@ -1,0 +1,65 @@
+"""Gives a browser the page and what it needs; nothing comes from elsewhere."""
+
+from __future__ import annotations
+
+from functools import cache
+from pathlib import Path
+
+from starlette.responses import JSONResponse, Response
+
+from swarmpy.errors import NotFound
+from swarmpy.kubernetes.encode.kinds import KINDS, find_kind
+
+ROOT = "/ui/"
+FILES = {
+    "": ("page.html", "text/html"),
+    "page.css": ("page.css", "text/css"),
+    "page.js": ("page.js", "text/javascript"),
+}
+"""What stands behind `ROOT` -> the file, and what it is."""
+HEADERS = {
+    "Content-Security-Policy": "default-src 'none'; connect-src 'self'; script-src 'self'; "
+    "style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    "Cache-Control": "no-cache",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+FIRST = ("pods", "deployments", "services", "jobs", "cronjobs", "nodes", "events")
+"""What people look at most; the rest follows in kubectl's order."""
+
+
+def file_of(path: str) -> Response:
+    """Return what is at a path that begins with `ROOT`. Raises NotFound."""
+    name = path.removeprefix(ROOT)
+    if name == "kinds":
+        return JSONResponse(_kinds())
+    if name not in FILES:
+        raise NotFound("there is no such page")
+    file, media_type = FILES[name]
+    return Response(_read(file), media_type=media_type, headers=HEADERS)
+
+
+@cache
+def _read(name: str) -> bytes:
+    return Path(__file__).with_name(name).read_bytes()
+
+
+def _kinds() -> list[dict[str, object]]:
+    """Return what there are tables of, and where."""
+    first = [find_kind(name) for name in FIRST]
+    return [
+        {
+            "plural": kind.plural,
+            "title": _several(kind.name),
+            "root": f"{'apis' if kind.group else 'api'}/{kind.api_version}",
+            "namespaced": kind.has_namespace,
+        }
+        for kind in (*first, *(one for one in KINDS if one not in first))
+    ]
+
+
+def _several(name: str) -> str:
+    """Return "NetworkPolicies" for NetworkPolicy."""
+    if name.endswith("y"):
+        return f"{name[:-1]}ies"
+    return f"{name}es" if name.endswith("s") else f"{name}s"

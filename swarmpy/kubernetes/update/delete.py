@@ -1,0 +1,229 @@
+"""What deleting an object does to the swarm."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from swarmpy.client.client import Client
+from swarmpy.client.picture import Picture
+from swarmpy.core.container.step import wanted_stopped
+from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
+from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.service import is_bare
+from swarmpy.core.model.slots import held_slots
+from swarmpy.core.orchestrator.disruption import allowance
+from swarmpy.core.routes.route_parts import is_further_part
+from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
+from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.owner import replica_set_id
+from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.objects_pb2 import Node, Stack, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN, TASK_STATE_RUNNING
+
+Row = tuple[str, str]
+"""Table and id of what is gone once it is over."""
+
+TABLES = ("stacks", "services", "tasks", "cron_jobs")
+"""What has to be known of what is deleted."""
+GRACE_MIN_S = 1
+"""A grace period of 0 becomes this: the stop signal is always sent first."""
+_OF_ROWS: dict[str, tuple[str, Callable[[Client, str], Awaitable[object]]]] = {
+    "ReplicationController": ("services", Client.remove_service),
+    "DaemonSet": ("services", Client.remove_service),
+    "Deployment": ("services", Client.remove_service),
+    "StatefulSet": ("services", Client.remove_service),
+    "Job": ("services", Client.remove_service),
+    "CronJob": ("cron_jobs", Client.remove_cron_job),
+    "Service": ("load_balancers", Client.remove_load_balancer),
+    "ConfigMap": ("configs", Client.remove_config),
+    "Secret": ("secrets", Client.remove_secret),
+    "Node": ("nodes", Client.remove_node),
+}
+_BY_NAME = {
+    "Namespace": ("stacks", "stack"),
+    "Ingress": ("routes", "route"),
+    "NetworkPolicy": ("network_policies", "network policy"),
+    "PersistentVolumeClaim": ("volumes", "volume"),
+    "ServiceAccount": ("accounts", "account"),
+    "Role": ("roles", "role"),
+    "ClusterRole": ("roles", "role"),
+    "RoleBinding": ("role_bindings", "role binding"),
+    "ClusterRoleBinding": ("role_bindings", "role binding"),
+}
+"""Kind -> table, and what its rows are called where any object of a stack can be removed."""
+_SAID = {"HorizontalPodAutoscaler": "autoscaler", "PodDisruptionBudget": "disruption budget"}
+"""Kind -> what it is called. It is only said of a service, which stays."""
+
+
+async def remove(
+    client: Client,
+    picture: Picture,
+    kind: Kind,
+    one: Object,
+    *,
+    grace_s: int | None = None,
+    warn: Callable[[str], object] = lambda _message: None,
+) -> list[Row]:
+    """Begin to remove an object; return the rows that go.
+
+    `grace_s` overrides the grace period of a Pod. As in Kubernetes, other kinds have none.
+
+    Raises:
+        InvalidInput: it cannot be removed by itself.
+    """
+    uid = one["metadata"]["uid"]
+    match kind.name:
+        case "Pod":
+            if grace_s is None or picture.tasks[uid].status.state > TASK_STATE_RUNNING:
+                row = await _pod(client, picture, uid)
+            else:
+                row = await _pod_with_grace(client, picture, one, max(grace_s, GRACE_MIN_S), warn)
+            return [row]
+        case "ReplicaSet":
+            return await _replica_set(client, picture, uid)
+        case "Service" if uid in picture.services:
+            await _unpublish(client, uid)
+            return []
+        case name if name in _BY_NAME:
+            await client.delete_objects(_stored_names(picture, kind, uid))
+            table, _ = _BY_NAME[name]
+            return [(table, row_id) for row_id in _parts(picture, table, uid)]
+        case name if name in _SAID:
+            await client.delete_objects(_stored_names(picture, kind, uid))
+            return []
+        case name if name in _OF_ROWS:
+            table, call = _OF_ROWS[name]
+            await call(client, uid)
+            return [(table, uid)]
+        case _:
+            raise _not_deletable(kind)
+
+
+async def check_removal(client: Client, picture: Picture, kind: Kind, one: Object) -> None:
+    """Raise what `remove` would raise, without changing anything."""
+    uid = one["metadata"]["uid"]
+    match kind.name:
+        case name if name in _BY_NAME or name in _SAID:
+            await client.delete_objects(_stored_names(picture, kind, uid), dry_run=True)
+        case "ConfigMap":
+            _check_unused(picture, "config", uid)
+        case "Secret":
+            _check_unused(picture, "secret", uid)
+        case "Node":
+            _check_node(picture.tables["nodes"][uid], one["metadata"]["name"])
+        case name if name not in {"Pod", "ReplicaSet", *_OF_ROWS}:
+            raise _not_deletable(kind)
+
+
+def _not_deletable(kind: Kind) -> InvalidInput:
+    return InvalidInput(f"{kind.plural} come and go by themselves; they cannot be deleted")
+
+
+def _check_unused(picture: Picture, noun: str, uid: str) -> None:
+    rows = picture.tables[f"{noun}s"]
+    name = family_of(rows[uid])
+    versions = [row for row in rows.values() if family_of(row) == name]
+    users = sorted(
+        user.spec.name
+        for user in (*picture.services.values(), *picture.tables["cron_jobs"].values())
+        if any(refers_to(one, row) for one in REFERENCES[noun](task_spec(user)) for row in versions)
+    )
+    if users:
+        raise InUse(
+            f"{noun} {name!r} is used by {', '.join(users)}", remedy="update or remove these first"
+        )
+
+
+def _check_node(node: Node, name: str) -> None:
+    if node.HasField("manager") or node.spec.role == NODE_ROLE_MANAGER:
+        raise WrongState(
+            f"{name} is a manager", remedy=f"demote it first: swarmpy node demote {name}"
+        )
+    if node.status.state != NODE_STATE_DOWN:
+        raise WrongState(
+            f"{name} is not down",
+            remedy=f"run swarmpy leave on it, or swarmpy node rm --force {name}",
+        )
+
+
+def _stored_names(picture: Picture, kind: Kind, uid: str) -> list[ObjectName]:
+    """Return the names under which DeleteObjects knows an object. Raises InvalidInput."""
+    if kind.name in _SAID:
+        return [ObjectName(kind=_SAID[kind.name], name=picture.services[uid].spec.name)]
+    table, noun = _BY_NAME[kind.name]
+    if uid not in picture.tables[table]:
+        raise InvalidInput(f"{uid} is always there; it cannot be deleted")
+    return [ObjectName(kind=noun, name=name) for name in _parts(picture, table, uid).values()]
+
+
+def _parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
+    """Return id -> name of the rows that an object is: of an Ingress, all its routes."""
+    names = {
+        row_id: str(row.name if isinstance(row, Stack) else row.spec.name)
+        for row_id, row in picture.tables[table].items()
+    }
+    further = [row_id for row_id in names if is_further_part(names[row_id], (names[uid],))]
+    return {row_id: names[row_id] for row_id in (uid, *(further if table == "routes" else ()))}
+
+
+def may_be_evicted(picture: Picture, pod: Object) -> bool:
+    """Say whether the disruption budget over a pod lets one more go."""
+    service = picture.services[picture.tasks[pod["metadata"]["uid"]].service_id]
+    if not service.spec.HasField("disruption"):
+        return True
+    return allowance(service, held_slots(picture.tasks_of(service.id)).values()) > 0
+
+
+async def _pod(client: Client, picture: Picture, task_id: str) -> Row:
+    """Stop a task. One that nothing takes the place of goes with its service."""
+    service = picture.services[picture.tasks[task_id].service_id]
+    if is_bare(service):
+        await client.remove_service(service.id)
+        return "services", service.id
+    await client.remove_task(task_id)
+    return "tasks", task_id
+
+
+async def _pod_with_grace(
+    client: Client, picture: Picture, pod: Object, grace_s: int, warn: Callable[[str], object]
+) -> Row:
+    """Stop a task with another grace period, and warn where that cannot take effect."""
+    task: Task = picture.tasks[pod["metadata"]["uid"]]
+    if task.node_id:
+        await client.remove_task(task.id, stop_grace_s=grace_s)
+        with suppress(NotFound):  # it has already ended
+            if (await client.task(task.id)).spec.containers[0].stop_grace_s != grace_s:
+                why = "it is already stopping" if wanted_stopped(task) else "the leader is too old"
+                warn(f"pod {pod['metadata']['name']} keeps its own grace period: {why}")
+        if not is_bare(picture.services[task.service_id]):
+            return "tasks", task.id
+    return await _pod(client, picture, task.id)
+
+
+async def _replica_set(client: Client, picture: Picture, uid: str) -> list[Row]:
+    """Remove a service; of one that a Deployment made, its pods: the Deployment makes others."""
+    if uid in picture.services:
+        await client.remove_service(uid)
+        return [("services", uid)]
+    swarm = Swarm(picture)
+    tasks = [
+        task.id
+        for service in picture.services.values()
+        for task in picture.tasks_of(service.id)
+        if replica_set_id(service, swarm.template(task).hash) == uid
+    ]
+    for task_id in tasks:
+        await client.remove_task(task_id)
+    return [("tasks", task_id) for task_id in tasks]
+
+
+async def _unpublish(client: Client, service_id: str) -> None:
+    """Close the ports of a service of ours; its tasks run on."""
+    service = await client.service(service_id)
+    spec = ServiceSpec()
+    spec.CopyFrom(service.spec)
+    del spec.endpoint.ports[:]
+    await client.update_service(service_id, spec, version=service.version, reason="unpublished")

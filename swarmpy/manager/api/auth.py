@@ -1,0 +1,221 @@
+"""Accounts: certificates for them, and what they may do. They are made as objects of a stack."""
+
+from __future__ import annotations
+
+from cryptography import x509
+
+from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
+from swarmpy.core.auth.credentials import (
+    ID_DIGITS,
+    SHORTEST_SERIAL_DIGITS,
+    credential_id,
+    parse_id,
+    unexpired,
+    with_issued,
+    with_revoked,
+)
+from swarmpy.core.auth.rbac import SUPERUSERS, Rights, needed_to_impersonate, rule_for
+from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.manager.auth.admission import CALLER
+from swarmpy.manager.auth.credential_check import is_trusted
+from swarmpy.manager.auth.rights import find_account, rights_of_user, user_of
+from swarmpy.manager.context import Seat
+from swarmpy.manager.version_gate import require_upgraded
+from swarmpy.pb.control_pb2 import (
+    AccountCredential,
+    CertifyAccountRequest,
+    CertifyAccountResponse,
+    CheckAccessRequest,
+    CheckAccessResponse,
+    ListCredentialsRequest,
+    ListCredentialsResponse,
+    RevokeCredentialRequest,
+)
+from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_TRUST, Account, Credential
+from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED, NODE_STATE_READY
+from swarmpy.security.certificates import CLOCK_SKEW_S, Authority, read_certificate, subject_of
+from swarmpy.security.trust import issuer_name
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+TTL_S = 3600.0
+TTL_MAX_S = 365 * 86400.0
+NEW_ROOT_WAIT_S = 5.0
+"""How long a new credential is held back until the managers trust the CA that signs it."""
+
+
+class Accounts:
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def certify_account(self, request: CertifyAccountRequest) -> CertifyAccountResponse:
+        """Sign what an account shows to managers. It is recorded so that it can be revoked."""
+        view = await self._seat.read()
+        ttl_s = request.ttl_s or TTL_S
+        if not 0 < ttl_s <= TTL_MAX_S:
+            raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
+        account_id = find_account(view, request.account).id
+        authority, roots_pem = await self._signer()
+        certificate_pem = authority.sign(
+            request.csr_pem,
+            node_id=account_id,
+            role=NODE_ROLE_UNSPECIFIED,
+            cluster_id=view.cluster.id,
+            ttl_s=ttl_s,
+            now_s=self._seat.clock.now(),
+        )
+        record = _record_of(read_certificate(certificate_pem))
+
+        def decide(tx: Editor) -> None:
+            records = _usable(tx.view, tx.view.accounts.get(account_id), self._seat.now_ms)
+            _store(tx, account_id, with_issued(records, record, self._seat.now_ms))
+
+        await self._seat.write(decide)
+        return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
+
+    async def _signer(self) -> tuple[Authority, bytes]:
+        """Return the CA for a new credential, and the roots that its holder must trust.
+
+        During a rotation that is always the new CA, so that the credential outlasts it.
+        """
+        seat, view = self._seat, self._seat.store.view
+        give_up_at_s = seat.clock.monotonic() + NEW_ROOT_WAIT_S
+        while (rotation := view.cluster.ca_rotation).phase == CA_ROTATION_PHASE_TRUST:
+            up = [one for one in seat.managers() if one.status.state == NODE_STATE_READY]
+            if not pending_nodes(rotation, up) or seat.clock.monotonic() >= give_up_at_s:
+                new_pem = rotation.new_certificate_pem
+                return Authority(
+                    new_pem, rotation.new_key_pem
+                ), new_pem + rotation.old_certificate_pem
+            await seat.clock.sleep(NEW_ROOT_WAIT_S / 50)
+        return seat.authority(), trusted_roots(view.cluster)
+
+    async def check_access(self, request: CheckAccessRequest) -> CheckAccessResponse:
+        """Return whether the caller, or an account that it may impersonate, may do something."""
+        rights = _rights_in_question(await self._seat.read(), request.account)
+        if request.enforce:
+            rights.require([request.question])
+        allowed = rights.allow(request.question)
+        missing = "" if allowed else rule_for(request.question)
+        response = CheckAccessResponse(user=rights.user, allowed=allowed, missing=missing)
+        if request.HasField("rules_in"):
+            grants = (one for one in rights.grants if one.namespace in {"", request.rules_in})
+            response.rules.SetInParent()
+            response.rules.rules.extend(rule for grant in grants for rule in grant.rules)
+        return response
+
+    async def list_credentials(self, request: ListCredentialsRequest) -> ListCredentialsResponse:
+        """List the recorded credentials that have not expired, including revoked ones."""
+        view = await self._seat.read()
+        accounts = [find_account(view, request.account)] if request.account else view.accounts
+        listed = ListCredentialsResponse()
+        for account in sorted(accounts, key=lambda one: one.spec.name):
+            listed.credentials.extend(
+                _described(view, account, _usable(view, account, self._seat.now_ms))
+            )
+        return listed
+
+    async def revoke_credential(self, request: RevokeCredentialRequest) -> AccountCredential:
+        """Revoke one credential. Revoking it again changes nothing."""
+        await self._seat.read()
+
+        def decide(tx: Editor) -> AccountCredential:
+            view, now_ms = tx.view, self._seat.now_ms
+            account, found = _find_credential(view, request, now_ms)
+            require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
+            record = Credential(revoked_at_ms=now_ms)
+            record.MergeFrom(found)  # an earlier time of revocation stays
+            _store(tx, account.id, with_revoked(_usable(view, account, now_ms), record, now_ms))
+            return _described(view, account, [record])[0]
+
+        return await self._seat.write(decide)
+
+
+def _find_credential(
+    view: View, request: RevokeCredentialRequest, now_ms: int
+) -> tuple[Account, Credential]:
+    """Return the account and the record that a request names; the record may be a new one."""
+    if request.certificate_pem:
+        if request.id or request.account:
+            raise InvalidInput("give either a certificate, or an id and its account")
+        certificate = read_certificate(request.certificate_pem)
+        subject = subject_of(certificate)
+        account = view.accounts.find(subject.node_id)
+        if account is None:
+            raise NotFound(
+                "this certificate belongs to no account of this swarm",
+                remedy="a deleted account needs no revocation; for a node: swarmpy node rm",
+            )
+        record = _record_of(certificate)
+        return account, next((one for one in account.credentials if one.id == record.id), record)
+    digits = parse_id(request.id)
+    serial = digits.zfill(ID_DIGITS)
+    accounts = [find_account(view, request.account)] if request.account else list(view.accounts)
+    found = [
+        (account, one)
+        for account in view.accounts
+        for one in unexpired(account.credentials, now_ms)
+        if one.id == serial or (one.id.startswith(digits) and account in accounts)
+    ]
+    if len(found) > 1:
+        raise InvalidInput(
+            f"{len(found)} credential ids begin with {digits}", remedy="give more digits"
+        )
+    if found and found[0][0] not in accounts:
+        raise InvalidInput(f"credential {serial} belongs to another account than {request.account}")
+    if found:
+        return found[0]
+    if not request.account or len(digits) < SHORTEST_SERIAL_DIGITS:
+        raise NotFound(
+            f"there is no record of credential {digits}",
+            remedy="see swarmpy credential ls; for one without a record, give its file, or its "
+            "whole serial number and --account",
+        )
+    return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
+
+
+def _usable(view: View, account: Account, now_ms: int) -> list[Credential]:
+    """Return the records without those that have expired or whose CA was retired."""
+    return [one for one in unexpired(account.credentials, now_ms) if is_trusted(view, one.issuer)]
+
+
+def _record_of(certificate: x509.Certificate) -> Credential:
+    return Credential(
+        id=credential_id(certificate.serial_number),
+        issuer=issuer_name(certificate),
+        issued_at_ms=int(certificate.not_valid_before_utc.timestamp() + CLOCK_SKEW_S) * 1000,
+        expires_at_ms=int(certificate.not_valid_after_utc.timestamp()) * 1000,
+    )
+
+
+def _store(tx: Editor, account_id: str, records: list[Credential]) -> None:
+    with tx.accounts.edit(account_id) as account:
+        del account.credentials[:]
+        account.credentials.extend(records)
+
+
+def _described(view: View, account: Account, records: list[Credential]) -> list[AccountCredential]:
+    user = user_of(view, account)
+    return [AccountCredential(account_id=account.id, user=user, credential=one) for one in records]
+
+
+def _rights_in_question(view: View, account: str) -> Rights:
+    """Return the caller's rights, or those of `account` if one is named.
+
+    Raises:
+        PermissionDenied: the caller may not impersonate that account.
+        NotFound: there is no such account.
+    """
+    call = CALLER.get()
+    own = rights_of_user(view, "", [SUPERUSERS]) if call is None else call.authorize(view)
+    if not account:
+        return own
+    try:
+        user = user_of(view, find_account(view, account))
+    except NotFound:
+        own.require(needed_to_impersonate(account, ()))  # others do not learn which accounts exist
+        raise
+    if user == own.user:
+        return own
+    own.require(needed_to_impersonate(user, ()))
+    return rights_of_user(view, user)

@@ -1,0 +1,99 @@
+"""Makes, changes, finds and forgets what tasks are shown as files: configs and secrets alike."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from swarmpy.core.model.file_versions import new_version
+from swarmpy.manager.api.file_versions import (
+    move_followers,
+    newest,
+    next_version,
+    refuse_taken_names,
+    versions,
+)
+from swarmpy.manager.api.users import refuse_if_file_used
+from swarmpy.manager.context import Seat
+from swarmpy.pb.objects_pb2 import Config, Secret
+from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
+from swarmpy.store.table import Table
+from swarmpy.store.transaction import Editor, TableEditor
+from swarmpy.store.view import View
+
+R = TypeVar("R", Config, Secret)
+Spec: TypeAlias = ConfigSpec | SecretSpec
+
+
+class VersionedFiles(Generic[R]):
+    """One of the two kinds. Specs are valid already."""
+
+    def __init__(
+        self,
+        seat: Seat,
+        row_type: type[R],
+        table: Callable[[View], Table[R]],
+        editor: Callable[[Editor], TableEditor[R]],
+    ) -> None:
+        self._seat = seat
+        self._row_type: type[R] = row_type
+        self._table: Callable[[View], Table[R]] = table
+        self._editor: Callable[[Editor], TableEditor[R]] = editor
+
+    async def create(self, spec: Spec) -> R:
+        """Store the first version. Raises AlreadyExists."""
+        [row_id] = await self.create_all([spec])
+        return self._table(self._seat.store.view).get(row_id)
+
+    async def create_all(self, specs: Sequence[Any]) -> list[str]:
+        """Store the first version of each, or of none; return their ids. Raises AlreadyExists."""
+        ids = [self._seat.ids.new_id() for _ in specs]
+
+        def decide(tx: Editor) -> None:
+            refuse_taken_names(self._table(tx.view), [spec.name for spec in specs])
+            editor = self._editor(tx)
+            for row_id, spec in zip(ids, specs, strict=True):
+                row = self._row_type(id=row_id)
+                row.spec.CopyFrom(spec)
+                editor.create(row)
+
+        await self._seat.write(decide)
+        return ids
+
+    async def update(self, spec: Spec) -> R:
+        """Store another version; what follows the newest means it from now on.
+
+        Raises: as `next_version` and `move_followers`.
+        """
+        row_id = self._seat.ids.new_id()
+
+        def decide(tx: Editor) -> str:
+            before, number = next_version(self._table(tx.view), spec)
+            if not number:
+                return before.id
+            row = new_version(self._row_type, row_id, spec, number)
+            move_followers(self._seat, tx, [self._editor(tx).create(row)])
+            return row_id
+
+        made_id = await self._seat.write(decide)
+        return self._table(self._seat.store.view).get(made_id)
+
+    async def newest(self, reference: str) -> R:
+        """Return the newest version of what a person means. Raises NotFound, Ambiguous."""
+        return newest(self._table(await self._seat.read()), reference)
+
+    async def every(self) -> list[R]:
+        """Return all versions of all of them."""
+        return list(self._table(await self._seat.read()))
+
+    async def remove(self, reference: str) -> None:
+        """Forget all versions of one. Raises InUse while anything refers to it."""
+
+        def decide(tx: Editor) -> None:
+            table = self._table(tx.view)
+            rows = versions(table, reference)
+            refuse_if_file_used(tx.view, table.kind, rows)
+            for row in rows:
+                self._editor(tx).delete(row.id)
+
+        await self._seat.write(decide)

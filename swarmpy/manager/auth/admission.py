@@ -1,0 +1,192 @@
+"""Checks the rows that a transaction writes, before it is committed.
+
+`Seat.write` and `Seat.dry_run` call `admit`, so no API handler can skip it. Each new row is
+compared with the stored one, and only what it adds needs permission. An account can therefore
+scale or restart an object in which an administrator has put a reference to another namespace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from swarmpy.core.auth.rbac import EVERYTHING, Rights, rule_for, told
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.references import task_spec
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
+from swarmpy.manager.auth.namespaces import name_of
+from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
+from swarmpy.manager.auth.rules import requirements
+from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
+from swarmpy.pb.control_pb2 import ApplyObjectsRequest, UpdateServiceRequest
+from swarmpy.pb.objects_pb2 import CronJob, Service, Stack
+from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+T = TypeVar("T")
+
+TABLES = (
+    "services", "cron_jobs", "load_balancers", "routes", "network_policies", "networks",
+    "volumes", "configs", "secrets", "accounts",
+)  # fmt: skip
+"""The tables with specs that accounts can write. A StackSpec has a field for each."""
+AMBIGUOUS_NAME = "create it first: a name with several '_' could belong to a future namespace"
+FILES = frozenset({"secrets", "configmaps"})
+NAME_LABEL = "kubernetes.io/metadata.name"
+
+
+@dataclass(frozen=True, slots=True)
+class AccountCall:
+    """A control API call that an account makes."""
+
+    request: Any
+    authorize: Callable[[View], Rights]
+    """Returns the account's rights in a view. Raises PermissionDenied if they lack the call."""
+
+
+CALLER: ContextVar[AccountCall | None] = ContextVar("caller", default=None)
+"""Set for the task that answers an account. None: a manager, or a user of its socket."""
+ACTOR: ContextVar[str] = ContextVar("actor", default="")
+"""The user whose call is being answered, for revision histories. Empty in controllers."""
+
+
+def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
+    """Run `decide`, check what it wrote, and return its result.
+
+    Raises:
+        PermissionDenied: the caller lacks a permission, or a Pod Security Standard is violated.
+        InvalidInput: a namespace has an invalid pod security label.
+    """
+    call = CALLER.get()
+    rights = None if call is None else call.authorize(tx.view)
+    if call is None or rights is None or rights.allow(EVERYTHING):
+        result = decide(tx)
+        cluster = Cluster(tx)
+        enforce_pod_security(cluster, is_administrator=True)
+        _warn_of_nested_namespaces(cluster)
+        return result
+    try:
+        result = decide(tx)
+    except (NotFound, InvalidInput):
+        _hide_foreign_objects(Cluster(Editor(tx.view)), rights, call.request)
+        raise
+    cluster = Cluster(tx)
+    for old, stack in tx.stacks.written():
+        for requirement in _namespace_requirements(cluster, old, stack):
+            _require(rights, stack.name, requirement)
+    for table in TABLES:
+        for old, row in tx.table(table).written():
+            for requirement in _row_requirements(cluster, old, row):
+                is_absent = _is_hypothetical(cluster, cluster.namespaces.of_row(row), requirement)
+                _require(rights, name_of(row), requirement, AMBIGUOUS_NAME if is_absent else "")
+    enforce_pod_security(cluster, is_administrator=False)
+    return result
+
+
+def _require(rights: Rights, name: str, requirement: Requirement, hint: str = "") -> None:
+    question = requirement.question
+    if rights.allow(question):
+        return
+    if question == EVERYTHING:
+        refusal, remedy = f"{rights.user} is not a cluster administrator", requirement.remedy
+    else:
+        refusal = f"{rights.user} may not {told(question)}"
+        remedy = f"change it, or bind a role to the account that has the rule {rule_for(question)}"
+    raise PermissionDenied(f"{name}: {requirement.reason}: {refusal}", remedy=hint or remedy)
+
+
+def _row_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requirement]:
+    """Yield what a row needs that the stored one does not."""
+    scope = Scope(cluster, cluster.namespaces.of_row(row), name_of(row))
+    if old is not None and old.stack_id != row.stack_id:  # a volume of a removed stack is adopted
+        for namespace, name in scope.owners(scope.name, [old]):
+            reason = "adopting the volume of a removed namespace"
+            yield Requirement(reason, "update", "persistentvolumeclaims", namespace, name)
+    if old is not None and old.spec == row.spec:
+        return
+    needed = list(requirements(scope, row.spec))
+    if not needed or old is None:
+        yield from needed
+        return
+    held = set(requirements(scope, old.spec))
+    runs_new_code = isinstance(row, Service | CronJob) and _has_new_containers(cluster, old, row)
+    yield from (one for one in needed if one not in held or (one.exposes_data and runs_new_code))
+
+
+def _has_new_containers(cluster: Cluster, old: Service | CronJob, row: Service | CronJob) -> bool:
+    """Return whether a workload gets containers that none of its revisions had."""
+    known = [task_spec(old)]
+    if isinstance(old, Service):
+        known.append(old.previous_spec.task)
+        known += (one.spec.task for one in cluster.view.revisions.by("service_id", old.id))
+    return _containers(task_spec(row)) not in map(_containers, known)
+
+
+def _containers(task: TaskSpec) -> list[ContainerSpec]:
+    return list(all_containers(task_template(task)))
+
+
+def _hide_foreign_objects(cluster: Cluster, rights: Rights, request: Any) -> None:
+    """Refuse a failed request for the secrets and configs that it may not name.
+
+    The original error could reveal whether they exist, or which keys they have.
+    """
+    specs: list[tuple[str, Any]] = []
+    if isinstance(request, UpdateServiceRequest):
+        row = cluster.view.services.resolve(request.service)
+        specs.append((cluster.namespaces.of_row(row), request.spec))
+    elif isinstance(request, ApplyObjectsRequest):
+        for stack in request.stacks:
+            specs += [(stack.name, one) for one in (*stack.services, *stack.cron_jobs)]
+            specs += [(stack.name, one) for one in stack.routes]
+    for namespace, spec in specs:
+        with suppress(InvalidInput):  # the spec is invalid, which the original error reports
+            for one in requirements(Scope(cluster, namespace, spec.name), spec):
+                if one.resource in FILES and not _is_hypothetical(cluster, namespace, one):
+                    _require(rights, spec.name, one)
+
+
+def _is_hypothetical(cluster: Cluster, namespace: str, requirement: Requirement) -> bool:
+    """Return whether a requirement is about a namespace "a_b" that may be created beside "a"."""
+    other = requirement.namespace
+    return other.startswith(f"{namespace}_") and cluster.namespaces.named(other) is None
+
+
+def _namespace_requirements(
+    cluster: Cluster, old: Stack | None, stack: Stack
+) -> Iterator[Requirement]:
+    """A namespace must not take over the object names, DNS names or identity of another one."""
+    claimed = stack.labels.get(NAME_LABEL, stack.name)
+    if claimed != stack.name and (old is None or old.labels.get(NAME_LABEL) != claimed):
+        reason = f"label {NAME_LABEL} names another namespace"
+        yield Requirement(reason, remedy="remove the label")
+    if old is None:
+        for other in sorted(cluster.namespaces.names() - {stack.name}):
+            if _overlaps(stack.name, other):
+                reason = f"the name overlaps with namespace {other!r}"
+                yield Requirement(reason, remedy="choose another name")
+
+
+def _overlaps(name: str, other: str) -> bool:
+    """DNS ignores case; "a_b" owns some object names of "a", and "web.a" some of its DNS names."""
+    name, other = name.lower(), other.lower()
+    return name == other or name.startswith(f"{other}_") or name.endswith(f".{other}")
+
+
+def _warn_of_nested_namespaces(cluster: Cluster) -> None:
+    """Accounts of "a" may have used names that start with "a_b_" before "a_b" was created."""
+    for old, stack in cluster.tx.stacks.written():
+        if old is not None or "_" not in stack.name:
+            continue
+        for other in cluster.view.stacks:
+            is_nested = stack.name.startswith(f"{other.name}_")
+            if is_nested and cluster.view.role_bindings.by("stack_id", other.id):
+                warn(
+                    f"accounts in namespace {other.name!r} may already use names that start with "
+                    f"{stack.name}_; prefer a namespace name that does not start with {other.name}_"
+                )

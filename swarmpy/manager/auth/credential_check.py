@@ -1,0 +1,88 @@
+"""Refuses revoked credentials and certificates of a retired CA, also on open connections.
+
+The leader decides. A manager that forwards a call, and the Kubernetes API port, name the
+caller's certificate in the metadata `FOR_CREDENTIAL`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.core.auth.credentials import is_revoked
+from swarmpy.errors import PermissionDenied
+from swarmpy.manager.cancel_scope import until_first_ends
+from swarmpy.manager.context import Seat
+from swarmpy.manager.server import Method
+from swarmpy.rpc.peer import Peer, PeerCertificate
+from swarmpy.security.trust import root_names
+from swarmpy.store.view import View
+
+FOR_CREDENTIAL: Final = "swarmpy-for-credential"
+
+
+def certificate_of(peer: Peer, metadata: Mapping[str, Any], account_id: str) -> PeerCertificate:
+    """Return the certificate of the original caller. Only managers may name another's."""
+    if peer.is_manager and FOR_CREDENTIAL in metadata:
+        return PeerCertificate.decode(str(metadata[FOR_CREDENTIAL]))
+    if peer.is_manager and account_id and not peer.local:  # forwarded by an older manager
+        return PeerCertificate(account_id)
+    return peer.certificate
+
+
+def is_trusted(view: View, issuer: str) -> bool:
+    """Return whether the CA of this name is trusted now. An unknown issuer is left to TLS."""
+    return not issuer or issuer in root_names(trusted_roots(view.cluster))
+
+
+def require_valid(view: View, certificate: PeerCertificate) -> None:
+    """Raise PermissionDenied if the certificate is from a retired CA, or may be revoked."""
+    if not is_trusted(view, certificate.issuer):
+        raise PermissionDenied(
+            "this certificate is from a CA that the swarm has replaced",
+            remedy="connect again with a new credential: swarmpy kubectl create token NAME",
+        )
+    account = view.accounts.find(certificate.account_id)
+    if account is None:
+        return
+    if is_revoked(account, certificate.serial):
+        raise PermissionDenied(
+            f"credential {certificate.serial} was revoked",
+            remedy="ask an administrator for another: swarmpy kubectl create token NAME",
+        )
+    if not certificate.serial and any(one.revoked_at_ms for one in account.credentials):
+        raise PermissionDenied(
+            "this account has revoked credentials, and the manager that forwarded this call runs "
+            "an older version that does not report which one was used",
+            remedy="connect to another manager, and upgrade this one",
+        )
+
+
+async def while_valid(
+    seat: Seat,
+    certificate: PeerCertificate,
+    method: Method,
+    answer: Callable[[], Awaitable[bytes | None]],
+) -> bytes | None:
+    """Answer a call; a streaming one only for as long as the certificate stays valid."""
+    require_valid(seat.store.view, certificate)
+    # A connection can outlive its certificate, and with it the record of its revocation.
+    if 0 < certificate.expires_at_s < seat.clock.now():
+        raise PermissionDenied(
+            f"credential {certificate.serial} has expired",
+            remedy="ask an administrator for another: swarmpy kubectl create token NAME",
+        )
+    if not method.streams_answer or certificate == PeerCertificate():
+        return await answer()
+
+    async def stream() -> None:
+        await answer()
+
+    async def until_invalid() -> None:
+        with seat.store.watching(("accounts", "clusters")) as watch:
+            async for _ in watch:
+                require_valid(seat.store.view, certificate)
+
+    await until_first_ends(until_invalid(), stream())
+    return None

@@ -1,0 +1,219 @@
+"""The fields that accounts can write and that need no rule in rules.py, each with the reason.
+
+A new field must be added here or get a rule: tests/manager/test_field_rules.py walks the protobuf
+descriptors and fails otherwise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+ADMINISTRATORS_ONLY = frozenset(
+    {
+        "ApplyObjectsRequest.roles",
+        "ApplyObjectsRequest.role_bindings",
+        "StackSpec.roles",
+        "StackSpec.role_bindings",
+        "StackSpec.networks",
+    }
+)
+"""manager/auth/rbac.py refuses these to other accounts, so their messages are not listed."""
+
+EXEMPT: Mapping[str, Mapping[str, str]] = {
+    "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
+        "ApplyObjectsRequest": "stacks declared networks care unsized",
+        "DeleteObjectsRequest": "objects",
+        "ObjectName": "kind name",
+        "UpdateServiceRequest": "service",
+        "ScaleServiceRequest": "service",
+        "RollbackServiceRequest": "service revision",
+        "PauseServiceRequest": "service",
+        "ResumeServiceRequest": "service",
+        "RestartServiceRequest": "service",
+        "RemoveServiceRequest": "service volumes",
+        "RemoveCronJobRequest": "cron_job",
+        "RemoveTaskRequest": "task",
+        "RemoveConfigRequest": "config",
+        "RemoveSecretRequest": "secret",
+        "RemoveLoadBalancerRequest": "load_balancer",
+        "ExecRequest": "task_id container",
+        "PortForwardFrame": "task port",
+        "ReattachVolumeRequest": "volume",
+        "ServiceCare": "stack",
+        "ServiceSpec": "kind",
+    },
+    "Checked on the namespace's row, in admission.py and pod_security.py.": {
+        "StackSpec": "name labels",
+    },
+    "Names something on the node. The Pod Security Standards decide: see core/auth/pod_security.py.": {
+        "ContainerSpec": "user cap_add cap_drop devices log_driver log_options run_as_non_root",
+        "HostOptions": (
+            "privileged security_options sysctls ipc pid uts user_namespace cgroup cgroup_parent "
+            "device_rules annotations"
+        ),
+        "HttpAction": "host",
+        "VolumeSpec": "driver options",
+    },
+    "Names nodes or their resources, which belong to no namespace and are open to all.": {
+        "Placement": "constraints spread",
+        "ReattachVolumeRequest": "node",
+        "NodePreference": "constraint",
+        "Toleration": "key operator value effect",
+        "TopologySpread": "topology_key",
+        "TaskAffinity": "topology_key",
+        "TaskSpec": "priority",
+        "Resources": "generic",
+        "DeviceRequest": "driver device_ids capabilities options",
+        "DeviceRate": "path",
+        "HostOptions": "runtime cpus",
+    },
+    "Selects or names only within the object's own namespace.": {
+        "ServiceCare": "service tasks",
+        "NetworkPolicySpec": "tasks",
+        "LabelSelector": "labels requirements",
+        "LabelRequirement": "key operator values",
+        "TaskWeight": "label value",
+        "BalancedPort": "target_name",
+        "RouteBackend": "port port_name",
+    },
+    "Selects in any namespace, as in Kubernetes, and gives no access to what it selects.": {
+        "PolicyPeer": "tasks stacks subnet except",
+        "PolicyPort": "name",
+        "TaskAffinity": "labels",
+    },
+    "Changes only what the object's own names or containers resolve to.": {
+        "ContainerSpec": "extra_hosts",
+        "DnsOptions": "servers search options",
+        "HostOptions": "domain",
+        "LoadBalancerSpec": "external_name",
+        "Redirect": "regex replacement",
+    },
+    "Needs the cluster-wide right to create networks; overlapping subnets are refused.": {
+        "NetworkSpec": "driver subnet ipv6_subnet",
+    },
+    "Managers do not act on it. Clients turn Traefik labels into routes, which have rules.": {
+        "ServiceSpec": "labels annotations",
+        "LoadBalancerSpec": "labels annotations",
+        "StackSpec": "source",
+        "CronJobSpec": "labels",
+        "NetworkSpec": "labels",
+        "ConfigSpec": "labels",
+        "SecretSpec": "labels",
+        "VolumeSpec": "labels",
+        "RouteSpec": "labels",
+        "NetworkPolicySpec": "labels",
+        "AccountSpec": "labels",
+    },
+    "Names nothing: a plain value, or a message whose own fields are listed.": {
+        "ApplyObjectsRequest": "mode reason dry_run",
+        "AutoscaleConfig": (
+            "min_replicas max_replicas cpu_ratio memory_ratio tolerance scale_down_window_s "
+            "scale_up_window_s"
+        ),
+        "BackendPolicy": (
+            "balancing sticky_cookie version max_in_flight timeout_s max_body_bytes health_check "
+            "send_proxy_protocol"
+        ),
+        "BalancedPort": "name port target publish",
+        "BasicAuth": "users realm keep_header",
+        "BlockIo": "weight weights read_bytes write_bytes read_operations write_operations",
+        "Budget": "count ratio",
+        "ConfigSpec": "data entries template",
+        "ContainerSpec": (
+            "name command args environment working_dir mounts health_check stop_signal "
+            "stop_grace_s read_only init tty startup_probe readiness_probe liveness_probe "
+            "post_start pre_stop limits reservations environment_from pull_policy device_requests "
+            "stdin_open host dns stdin_once expands"
+        ),
+        "CronJobSpec": (
+            "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
+            "failed_history job"
+        ),
+        "DeleteObjectsRequest": "dry_run",
+        "Dependency": "condition",
+        "DeviceRate": "rate",
+        "DeviceRequest": "count",
+        "DisruptionBudget": "max_unavailable min_available",
+        "EndpointSpec": "ports drain_s mode",
+        "EnvironmentSource": "variable optional prefix",
+        "ExecAction": "command",
+        "ExecClientFrame": "start input",
+        "ExecInput": "stdin end",
+        "ExecRequest": "id argv tty stdin",
+        "FileReference": "target uid gid mode key on_change optional",
+        "GrpcAction": "port service",
+        "HeaderChange": "request response",
+        "HeaderMatch": "name value regex",
+        "HealthCheck": "test interval_s timeout_s retries start_period_s start_interval_s",
+        "Hook": "exec http_get",
+        "HostOptions": (
+            "ulimits groups shm_bytes oom_score no_oom_kill cpu_shares realtime_us "
+            "realtime_period_us swap_bytes swappiness storage_options block_io no_network"
+        ),
+        "HttpAction": "port path tls headers",
+        "HttpFilter": (
+            "strip_prefix add_prefix replace_prefix redirect headers basic_auth rate_limit "
+            "ip_allow_list"
+        ),
+        "HttpMatch": "path path_match methods headers clients unless scheme",
+        "IpAllowList": "ranges",
+        "JobLimits": "backoff_limit active_deadline_s ttl_after_finish_s",
+        "LoadBalancerSpec": "ports networks mode affinity_s client_address unready weights",
+        "Mount": "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create",
+        "NetworkPolicySpec": "limits_ingress limits_egress ingress egress",
+        "NetworkSpec": "internal attachable encrypted mtu_bytes ipv6",
+        "NodePreference": "weight",
+        "Placement": (
+            "max_replicas_per_node platforms tolerations strategy preferences affinity "
+            "anti_affinity topology_spread"
+        ),
+        "Platform": "os architecture",
+        "PolicyPort": "protocol port last_port",
+        "PolicyRule": "peers ports",
+        "PortConfig": "name target proxy_protocol snat",
+        "Probe": (
+            "exec http_get tcp_socket grpc initial_delay_s period_s timeout_s success_threshold "
+            "failure_threshold grace_s"
+        ),
+        "RateLimit": "average period_s burst",
+        "Redirect": "scheme port permanent",
+        "ReplicatedJobMode": "completions parallelism",
+        "ReplicatedMode": "replicas",
+        "Resources": "nano_cpus memory_bytes pids disk_bytes",
+        "RestartPolicy": "condition delay_s max_attempts window_s max_delay_s",
+        "RouteBackend": "weight mirror_percent",
+        "RouteSpec": "filters backends tls policy",
+        "RouteTls": "redirect hsts_s",
+        "PortForwardFrame": "data eof",
+        "RemoveTaskRequest": "stop_grace_s",
+        "ScaleServiceRequest": "replicas",
+        "SecretSpec": "data entries template",
+        "ServiceCare": "autoscale disruption",
+        "ServiceSpec": (
+            "replicated global replicated_job global_job stateful bare task update rollback "
+            "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image"
+        ),
+        "StackSpec": (
+            "services configs secrets cron_jobs volumes load_balancers routes network_policies "
+            "accounts"
+        ),
+        "StatefulMode": "replicas parallel partition first_ordinal",
+        "TaskAffinity": "weight",
+        "TaskSpec": (
+            "containers reservations limits restart placement networks force_update "
+            "never_preempts init_containers container_restart"
+        ),
+        "TaskWeight": "weight",
+        "TcpAction": "port",
+        "Toleration": "stay_s",
+        "TopologySpread": "max_skew schedule_anyway",
+        "Ulimit": "name soft hard",
+        "UpdateConfig": (
+            "parallelism delay_s monitor_s max_failure_ratio failure_action order max_surge "
+            "max_unavailable progress_deadline_s"
+        ),
+        "UpdateServiceRequest": "version spec reason image_digests",
+        "VolumeSpec": "scope when_deleted when_scaled",
+    },
+}
+"""Reason -> message -> its fields, separated by spaces."""

@@ -1,0 +1,210 @@
+"""Issues certificates over the join protocol: to new nodes, and to members whose own expired."""
+
+from __future__ import annotations
+
+from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.core.cluster.protocol_versions import (
+    SUPPORTED,
+    from_wire,
+    protocols_with_leader,
+    require_compatible,
+)
+from swarmpy.core.cluster.settings import DAY_S, certificate_grace_s
+from swarmpy.errors import PermissionDenied, TokenRefused, WrongState
+from swarmpy.manager.auth.permission import require_member
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session import role_due
+from swarmpy.manager.events import name_of, tell_of_node
+from swarmpy.manager.version_gate import is_upgraded
+from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse, QuorumMember
+from swarmpy.pb.objects_pb2 import JoinToken, Node, NodeStatus
+from swarmpy.pb.specs_pb2 import NodeSpec
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_ACTIVE,
+    NODE_ROLE_MANAGER,
+    NODE_STATE_UNKNOWN,
+    NodeRole,
+)
+from swarmpy.security.possession import ProvenNode, verify_possession
+from swarmpy.security.tokens import matches
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+CERTIFICATE_TTL_S = 90 * 86400.0
+REMEDY = "make a new one on a manager: swarmpy token create"
+
+
+class Enrollment:
+    """For the leader: who leads not asks it."""
+
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def admit(self, request: JoinRequest) -> JoinResponse:
+        """Return a certificate for a new node, or for the member whose certificate is presented.
+
+        A token is used up once. Nothing is written when the request is refused.
+
+        Raises:
+            TokenRefused: unknown, expired, used up, or meant for another node.
+            PermissionDenied: the proof of possession is invalid, the node was removed, or the
+                grace period is over and there is no token.
+            WrongState: the clocks are too far apart, or the protocol versions are incompatible.
+            InvalidInput: the certificate request is faulty.
+            NotLeader, OutcomeUnknown: as every write.
+        """
+        self._check_clock(request)
+        is_rotating = self._seat.store.view.cluster.HasField("ca_rotation")
+        if is_rotating and not is_upgraded(request.protocols):
+            raise WrongState(
+                "the swarm is rotating its CA, which this node's version cannot take part in",
+                remedy="upgrade this node, or join when the rotation has finished",
+            )
+        if request.expired_certificate_pem:
+            return await self._renew(request)
+        return await self._add(request)
+
+    async def _add(self, request: JoinRequest) -> JoinResponse:
+        seat = self._seat
+        node_id = seat.ids.new_id()
+        role = usable_token(seat.store.view, request, seat.now_ms).role
+        require_compatible(
+            protocols_with_leader(is_manager=role == NODE_ROLE_MANAGER),
+            ("the joining node", from_wire(request.protocols)),
+            ("the leader", SUPPORTED),
+        )
+
+        def decide(tx: Editor) -> JoinResponse:
+            token = usable_token(tx.view, request, seat.now_ms)
+            certificate_pem = sign(seat, request.csr_pem, node_id, role)
+            with tx.join_tokens.edit(token.id) as used:
+                used.uses_left -= 1
+            node = tx.nodes.create(_new_node(node_id, role, seat.now_ms))
+            tell_of_node(seat, tx, node, "NodeJoined", f"with token {token.id}")
+            return self._response(node_id, role, certificate_pem)
+
+        return await seat.write(decide)
+
+    async def _renew(self, request: JoinRequest) -> JoinResponse:
+        seat = self._seat
+        view = await seat.read()
+        proven = verify_possession(
+            trusted_roots(view.cluster),
+            request.expired_certificate_pem,
+            request.csr_pem,
+            request.csr_signature,
+        )
+
+        def decide(tx: Editor) -> JoinResponse:
+            node = require_member(tx.view, proven.node_id)
+            if request.token_id:
+                token = usable_token(tx.view, request, seat.now_ms, node.id)
+                with tx.join_tokens.edit(token.id) as used:
+                    used.uses_left -= 1
+                how = f"with token {token.id}"
+            else:
+                _check_grace(tx.view, node, proven, seat.clock.now())
+                how = "with its previous key"
+            role = role_due(node)
+            certificate_pem = sign(seat, request.csr_pem, node.id, role)
+            tell_of_node(seat, tx, node, "NodeRejoined", f"renewed its certificate {how}")
+            return self._response(node.id, role, certificate_pem)
+
+        return await seat.write(decide)
+
+    def _response(
+        self, node_id: str, role: NodeRole.ValueType, certificate_pem: bytes
+    ) -> JoinResponse:
+        seat = self._seat
+        return JoinResponse(
+            node_id=node_id,
+            cluster_id=seat.store.view.cluster.id,
+            role=role,
+            certificate_pem=certificate_pem,
+            trusted_pem=trusted_roots(seat.store.view.cluster),
+            api_addresses=seat.api_addresses(),
+            members=self._members() if role == NODE_ROLE_MANAGER else (),
+        )
+
+    def _check_clock(self, request: JoinRequest) -> None:
+        skew_s = (request.now_ms - self._seat.now_ms) / 1000
+        limit_s = self._seat.settings.join_clock_skew_s
+        if abs(skew_s) > limit_s:
+            raise WrongState(
+                f"the joining node's clock is {abs(skew_s):.0f} s "
+                f"{'ahead of' if skew_s > 0 else 'behind'} the manager's; {limit_s:.0f} s are "
+                "allowed, because certificates are checked against the clock",
+                remedy="set both clocks (NTP), then join again; the token is still good",
+            )
+
+    def _members(self) -> list[QuorumMember]:
+        members = self._seat.consensus.members()
+        return [
+            QuorumMember(node_id=node_id, raft_address=address)
+            for node_id, address in sorted(members.items())
+        ]
+
+
+def _check_grace(view: View, node: Node, proven: ProvenNode, now_s: float) -> None:
+    late_s, grace_s = now_s - proven.expires_at_s, certificate_grace_s(view.cluster.spec)
+    if late_s > grace_s:
+        raise PermissionDenied(
+            f"the certificate of node {name_of(node)} expired {late_s / DAY_S:.1f} days ago, "
+            f"and the grace period for renewing it is {grace_s / DAY_S:g} days",
+            remedy=f"on a manager: swarmpy token create --node {node.id}; then run the "
+            "swarmpy rejoin command that it prints on this node",
+        )
+
+
+def usable_token(view: View, request: JoinRequest, now_ms: int, node_id: str = "") -> JoinToken:
+    """Return the token that a request shows. Raises TokenRefused.
+
+    `node_id` is the member that wants to rejoin, or empty for a new node.
+    Only who knows the secret learns what is wrong with a token.
+    """
+    token = view.join_tokens.find(request.token_id)
+    if token is None or not matches(request.secret, token.secret_hash):
+        raise TokenRefused("this join token is unknown or was revoked", remedy=REMEDY)
+    if now_ms >= token.expires_at_ms:
+        late_s = (now_ms - token.expires_at_ms) // 1000
+        late = f"{late_s // 60} min" if late_s >= 60 else f"{late_s} s"
+        raise TokenRefused(f"this join token expired {late} ago", remedy=REMEDY)
+    if not token.uses_left:
+        raise TokenRefused("this join token is used up", remedy=REMEDY)
+    if token.node_id and token.node_id != node_id:
+        raise TokenRefused(
+            f"this token only restores the existing node {token.node_id}",
+            remedy="use it with swarmpy rejoin on that node",
+        )
+    if node_id and not token.node_id:
+        raise TokenRefused(
+            "this token adds a new node and cannot restore an existing one",
+            remedy=f"on a manager: swarmpy token create --node {node_id}",
+        )
+    return token
+
+
+def sign(seat: Seat, csr_pem: bytes, node_id: str, role: NodeRole.ValueType) -> bytes:
+    """Return a certificate of this swarm. Raises InvalidInput for a faulty request."""
+    cluster = seat.store.view.cluster
+    return seat.authority().sign(
+        csr_pem,
+        node_id=node_id,
+        role=role,
+        cluster_id=cluster.id,
+        ttl_s=cluster.spec.node_certificate_ttl_s or CERTIFICATE_TTL_S,
+        now_s=seat.clock.now(),
+    )
+
+
+def _new_node(node_id: str, role: NodeRole.ValueType, now_ms: int) -> Node:
+    return Node(
+        id=node_id,
+        spec=NodeSpec(role=role, availability=AVAILABILITY_ACTIVE),
+        status=NodeStatus(
+            state=NODE_STATE_UNKNOWN,
+            message="joined; its agent has not called yet",
+            since_ms=now_ms,
+        ),
+        role=role,
+    )

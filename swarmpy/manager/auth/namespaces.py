@@ -1,0 +1,51 @@
+"""Finds the namespace that a row or a name belongs to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.file_versions import family_of
+from swarmpy.pb.objects_pb2 import Config, Secret, Stack
+from swarmpy.store.view import View
+
+
+class Namespaces:
+    """The stacks of a view, and those that a transaction writes."""
+
+    def __init__(self, view: View, written: Iterable[Stack] = ()) -> None:
+        self._view = view
+        self._written = {stack.id: stack for stack in written}
+
+    def find(self, stack_id: str) -> Stack | None:
+        return self._written.get(stack_id) or self._view.stacks.find(stack_id)
+
+    def named(self, name: str) -> Stack | None:
+        written = [stack for stack in self._written.values() if stack.name == name]
+        return next(iter(written or self._view.stacks.by("name", name)), None)
+
+    def names(self) -> set[str]:
+        return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
+
+    def of_row(self, row: Any) -> str:
+        """Return a row's namespace. A volume that outlived its stack is judged by its name."""
+        if not row.stack_id:
+            return NO_STACK
+        stack = self.find(row.stack_id)
+        return self.candidates(name_of(row))[-1] if stack is None else stack.name
+
+    def candidates(self, name: str) -> list[str]:
+        """Return the namespaces that an object called `name` could belong to, now or later.
+
+        Names are stored as "NAMESPACE_NAME", and both parts may contain "_". So "a_b_c" belongs
+        to "a_b" if that exists. Otherwise it could belong to "a", or to a future "a_b".
+        """
+        prefixes = [name[:at] for at, letter in enumerate(name) if letter == "_" and at]
+        existing = [at for at, prefix in enumerate(prefixes) if self.named(prefix) is not None]
+        return prefixes[max(existing, default=0) :] or [NO_STACK]
+
+
+def name_of(row: Any) -> str:
+    """Return the name that references use for a row."""
+    return family_of(row) if isinstance(row, Config | Secret) else str(row.spec.name)

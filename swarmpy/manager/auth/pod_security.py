@@ -1,0 +1,186 @@
+"""Applies the Pod Security Standards to the workloads, volumes and namespaces being written.
+
+A namespace's enforce label binds every caller. Without it, the cluster's default binds accounts
+that are not cluster administrators. A workload is checked when its task template changes, so
+existing workloads keep running and can be scaled and restarted.
+"""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from swarmpy.core.auth.pod_security import (
+    ENFORCE_LABEL,
+    PRIVILEGED,
+    RESTRICTED,
+    WARN_LABEL,
+    is_weaker,
+    label_problem,
+    level_of,
+    runs_host_processes,
+    violations,
+    volume_violations,
+)
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.references import file_references
+from swarmpy.core.model.volumes import mounted
+from swarmpy.errors import InvalidInput, PermissionDenied
+from swarmpy.manager.auth.scope import Cluster, Scope
+from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Volume
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
+from swarmpy.rpc.call_warnings import warn
+
+Workload: TypeAlias = Service | CronJob
+
+
+def enforce_pod_security(cluster: Cluster, *, is_administrator: bool) -> None:
+    """Check a transaction, report warnings, and record the level on each admitted workload.
+
+    Raises:
+        PermissionDenied: a level is violated, or an account would weaken one.
+        InvalidInput: a namespace label is invalid.
+    """
+    tx = cluster.tx
+    for before, stack in tx.stacks.written():
+        _check_labels(cluster, before or Stack(), stack, is_administrator=is_administrator)
+    for stored, volume in tx.volumes.written():
+        if stored is None:
+            _check(cluster, volume, is_administrator=is_administrator)
+    for table in ("services", "cron_jobs"):
+        for old, row in tx.table(table).written():
+            if old is None or _changes_template(_spec(old), _spec(row)):
+                level = _check(cluster, row, is_administrator=is_administrator)
+                inherited = row.pod_security if old is None else ""  # a run of a cron job
+                row.pod_security = inherited if is_weaker(level, inherited) else level
+            elif _is_restarted(old, row) and not _enforced(cluster, row, is_administrator=False):
+                row.pod_security = ""  # the level has been lifted
+
+
+def task_template(task: TaskSpec) -> TaskSpec:
+    """Return a task spec without what a restart or a new version of a secret changes."""
+    template = TaskSpec()
+    template.CopyFrom(task)
+    template.force_update = 0
+    for reference in file_references(template):
+        reference.id = ""
+    return template
+
+
+def _spec(row: Workload) -> ServiceSpec:
+    return row.spec if isinstance(row, Service) else row.spec.job
+
+
+def _changes_template(old: ServiceSpec, new: ServiceSpec) -> bool:
+    if _host_ports(old) != _host_ports(new):
+        return True
+    return old.task != new.task and task_template(old.task) != task_template(new.task)
+
+
+def _is_restarted(old: Workload, row: Workload) -> bool:
+    return _spec(old).task.force_update != _spec(row).task.force_update
+
+
+def _host_ports(spec: ServiceSpec) -> list[PortConfig]:
+    return [port for port in spec.endpoint.ports if port.mode == PUBLISH_MODE_HOST]
+
+
+def _namespace(cluster: Cluster, row: Workload | Volume) -> Stack:
+    name = cluster.namespaces.of_row(row)
+    return cluster.namespaces.named(name) or Stack(name=name)
+
+
+def _enforced(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
+    """Return the level that binds the caller for a row; "" for privileged."""
+    level = level_of(_namespace(cluster, row).labels, ENFORCE_LABEL)
+    if not level and not is_administrator:
+        level = cluster.view.cluster.spec.default_pod_security
+    return "" if level == PRIVILEGED else level
+
+
+def _violations(cluster: Cluster, row: Workload | Volume, level: str) -> list[str]:
+    if not level:
+        return []
+    if isinstance(row, Volume):
+        return volume_violations(row.spec, level)
+    spec = _spec(row)
+    networks = [net.spec for one in spec.task.networks for net in cluster.networks(one.network)]
+    scope = Scope(cluster, cluster.namespaces.of_row(row), row.spec.name)
+    volumes = [one.spec for source in mounted(spec.task) for one in scope.volumes(source)]
+    return violations(spec, level, networks, volumes)
+
+
+def _check(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
+    """Return the level that a row was admitted under. Raises PermissionDenied."""
+    namespace, name = _namespace(cluster, row), row.spec.name
+    level = _enforced(cluster, row, is_administrator=is_administrator)
+    if found := _violations(cluster, row, level):
+        raise PermissionDenied(
+            f'{name} violates PodSecurity "{level}:latest": {"; ".join(found)}',
+            remedy=f"change it, or ask a cluster administrator to set the label {ENFORCE_LABEL} "
+            f"of namespace {namespace.name!r} to a weaker level",
+        )
+    warned = level_of(namespace.labels, WARN_LABEL)
+    if found := _violations(cluster, row, warned):
+        warn(f'{name} would violate PodSecurity "{warned}:latest": {"; ".join(found)}')
+    containers = () if isinstance(row, Volume) else all_containers(_spec(row).task)
+    if level != RESTRICTED and any(one.run_as_non_root for one in containers):
+        warn(
+            f"{name}: runAsNonRoot without runAsUser has no effect: the image's user is checked "
+            "only where the restricted level is enforced"
+        )
+    return level
+
+
+def _check_labels(cluster: Cluster, old: Stack, stack: Stack, *, is_administrator: bool) -> None:
+    if old.labels == stack.labels:
+        return
+    _validate_labels(old, stack)
+    before, after = level_of(old.labels, ENFORCE_LABEL), level_of(stack.labels, ENFORCE_LABEL)
+    if not is_administrator:
+        floor = before or cluster.view.cluster.spec.default_pod_security
+        # An explicit "privileged" would also exempt the namespace from a later default.
+        opts_out = after == PRIVILEGED != before
+        if before != after and (is_weaker(after, floor) or opts_out):
+            raise _weakened(stack, ENFORCE_LABEL)
+        if is_weaker(level_of(stack.labels, WARN_LABEL), level_of(old.labels, WARN_LABEL)):
+            raise _weakened(stack, WARN_LABEL)
+    if before and not after:  # applying a manifest without the label is enough for that
+        warn(f"namespace {stack.name!r}: label {ENFORCE_LABEL}={before} is removed")
+    if is_weaker(before, after):
+        _warn_of_existing(cluster, stack, after)
+
+
+def _validate_labels(old: Stack, stack: Stack) -> None:
+    for key, value in sorted(stack.labels.items()):
+        if old.labels.get(key) != value:
+            error, warning = label_problem(key, value)
+            if error:
+                raise InvalidInput(f"namespace {stack.name!r}: {error}", remedy="correct the label")
+            if warning:
+                warn(f"namespace {stack.name!r}: {warning}")
+
+
+def _weakened(stack: Stack, label: str) -> PermissionDenied:
+    return PermissionDenied(
+        f"namespace {stack.name!r}: only a cluster administrator may weaken or remove {label}",
+        remedy="keep the label as it is, or set a stricter level",
+    )
+
+
+def _warn_of_existing(cluster: Cluster, stack: Stack, level: str) -> None:
+    """Name the workloads that keep running although they violate a new level."""
+    view = cluster.view
+    rows: list[Workload] = [*view.services, *view.cron_jobs]
+    for row in rows:
+        if row.removing or cluster.namespaces.of_row(row) != stack.name:
+            continue
+        found = _violations(cluster, row, level)
+        nodes = (view.nodes.find(task.node_id) for task in view.tasks.by("service_id", row.id))
+        if any(map(runs_host_processes, filter(None, nodes))):
+            found.append("runs as a host process")
+        if found:
+            warn(
+                f"existing workload {row.spec.name} keeps running but violates PodSecurity "
+                f'"{level}:latest": {"; ".join(found)}'
+            )

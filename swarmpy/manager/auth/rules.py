@@ -1,0 +1,409 @@
+"""The rules for every field that names another object or claims a shared name.
+
+A rule is called for each message of its type in a spec, and yields the permissions that the
+message needs outside its namespace. It lists the fields that it covers. Every other field that an
+account can write is listed in exempt.py; a test fails for a field that is in neither place.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, TypeAlias
+
+from google.protobuf.message import Message
+
+from swarmpy.core.auth.rbac import USE
+from swarmpy.core.container.image_name import registry_of
+from swarmpy.core.dns.zone import NO_STACK
+from swarmpy.core.model.events import port_name
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.network.balancer import has_labels
+from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
+from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
+from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.pb.specs_pb2 import (
+    ContainerSpec,
+    Dependency,
+    EnvironmentSource,
+    LoadBalancerSpec,
+    NetworkAttachment,
+    ServiceSpec,
+    TaskSpec,
+)
+from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_VOLUME,
+    PROTOCOL_TCP,
+    PUBLISH_MODE_HOST,
+    FileReference,
+    Mount,
+    PortConfig,
+    TaskAffinity,
+)
+
+Requirements: TypeAlias = Iterator[Requirement]
+Rule: TypeAlias = Callable[[Scope, Any], Requirements]
+
+RULES: dict[str, list[Rule]] = defaultdict(list)
+"""Message name -> its rules."""
+COVERED: set[str] = set()
+"""The fields that rules cover, as "Message.field"."""
+
+NAMED_KINDS = {
+    "ServiceSpec": "deployments",
+    "CronJobSpec": "cronjobs",
+    "LoadBalancerSpec": "services",
+    "RouteSpec": "ingresses",
+    "NetworkPolicySpec": "networkpolicies",
+    "NetworkSpec": "networks",
+    "VolumeSpec": "persistentvolumeclaims",
+    "ConfigSpec": "configmaps",
+    "SecretSpec": "secrets",
+    "AccountSpec": "serviceaccounts",
+    "AutoscaleConfig": "horizontalpodautoscalers",
+    "DisruptionBudget": "poddisruptionbudgets",
+}
+"""Messages whose `name` is unique in the cluster -> their resource."""
+POD_NETWORK = "pods"
+INGRESS_PORTS = frozenset({80, 443})
+EPHEMERAL_VOLUME_PREFIX = "swarmpy-"
+RUNTIME_LABEL = re.compile(r"swarmpy\.[a-z_]+")
+
+
+def requirements(scope: Scope, message: Message) -> Requirements:
+    """Yield what a spec and all messages in it need."""
+    for check in RULES.get(message.DESCRIPTOR.name, ()):
+        yield from check(scope, message)
+    for field, value in message.ListFields():
+        if field.message_type is not None and not field.message_type.GetOptions().map_entry:
+            for inner in value if field.is_repeated else [value]:
+                yield from requirements(scope, inner)
+
+
+def rule(message: str, fields: str) -> Callable[[Rule], Rule]:
+    """Register a rule for a message type. `fields` are its own, or "Other.field" within it."""
+
+    def register(check: Rule) -> Rule:
+        RULES[message].append(check)
+        COVERED.update(name if "." in name else f"{message}.{name}" for name in fields.split())
+        return check
+
+    return register
+
+
+# --- object names
+
+
+def _object_name(scope: Scope, spec: Any) -> Requirements:
+    """A name must not fall under the prefix of another existing namespace."""
+    namespaces = scope.cluster.namespaces
+    owner = namespaces.candidates(spec.name)[0]
+    is_taken = owner == NO_STACK or namespaces.named(owner) is not None
+    if spec.name and is_taken and owner != scope.namespace:
+        resource = NAMED_KINDS[spec.DESCRIPTOR.name]
+        name = spec.name.removeprefix(f"{owner}_")
+        yield Requirement(f"name {spec.name!r}", "create", resource, owner, name)
+
+
+for _message in NAMED_KINDS:
+    rule(_message, "name")(_object_name)
+
+
+@rule("ServiceSpec", "name")
+@rule("LoadBalancerSpec", "name")
+def _backend_name(scope: Scope, spec: ServiceSpec | LoadBalancerSpec) -> Requirements:
+    """Services and load balancers share one set of names in routes and DNS."""
+    if rows := _services(scope, spec.name):
+        for namespace, name in scope.owners(spec.name, rows):
+            yield Requirement(f"name {spec.name!r}", "update", "services", namespace, name)
+
+
+# --- secrets, configs, volumes and images
+
+
+@rule("ContainerSpec", "secrets configs FileReference.id FileReference.name FileReference.version")
+def _mounted_files(scope: Scope, container: ContainerSpec) -> Requirements:
+    for reference in container.secrets:
+        yield from _file(scope, "secret", reference)
+    for reference in container.configs:
+        yield from _file(scope, "config", reference)
+
+
+@rule("EnvironmentSource", "secret config")
+def _environment(scope: Scope, source: EnvironmentSource) -> Requirements:
+    if kind := source.WhichOneof("source"):
+        yield from _file(scope, kind, getattr(source, kind))
+
+
+def _file(scope: Scope, kind: str, reference: FileReference) -> Requirements:
+    """Both the id and the name count: which one is used depends on the reference and on time."""
+    table, resource = ("secrets", "secrets") if kind == "secret" else ("configs", "configmaps")
+    owners = []
+    if reference.name:
+        owners += scope.owners(reference.name, scope.cluster.named(table, reference.name))
+    if (row := scope.cluster.tx.table(table).find(reference.id)) is not None:
+        owners += scope.owners("", [row])
+    for namespace, name in owners:
+        reason = f"{kind} {reference.name!r}"
+        yield Requirement(reason, "get", resource, namespace, name, exposes_data=True)
+
+
+@rule("Mount", "type source")
+def _volume(scope: Scope, mount: Mount) -> Requirements:
+    """An undeclared name is a volume of the engine, which every task that names it shares."""
+    if mount.type != MOUNT_TYPE_VOLUME or not mount.source:
+        return
+    reason = f"volume {mount.source!r}"
+    source, variable, _ = scope.expanded(mount.source).partition(VARIABLE)
+    if source.startswith(EPHEMERAL_VOLUME_PREFIX) or (variable and "_" not in source):
+        remedy = f"use a volume name that starts with {scope.namespace}_"
+        yield Requirement(reason, remedy=remedy, exposes_data=True)
+        return
+    owners = scope.owners(source, scope.volumes(mount.source))
+    if variable:
+        owners += scope.owners(source, [])
+        for other in sorted(scope.cluster.namespaces.names()):
+            if f"{other}_".startswith(source):
+                owners += scope.owners(f"{other}_", [])
+    for namespace, name in owners:
+        resource = "persistentvolumeclaims"
+        yield Requirement(reason, "update", resource, namespace, name, exposes_data=True)
+
+
+@rule("ContainerSpec", "image")
+def _registry_credential(scope: Scope, container: ContainerSpec) -> Requirements:
+    """Credentials belong to the cluster; the built-in edit role may use all of them."""
+    registry = registry_of(container.image)
+    if scope.cluster.view.registry_credentials.by("registry", registry):
+        reason = f"image from {registry}"
+        yield Requirement(reason, USE, "registrycredentials", scope.namespace, registry)
+
+
+@rule("ContainerSpec", "labels")
+def _runtime_labels(_scope: Scope, container: ContainerSpec) -> Requirements:
+    """Nodes identify their containers by these labels."""
+    for key in sorted(filter(RUNTIME_LABEL.fullmatch, container.labels)):
+        yield Requirement(f"label {key!r} is reserved for the runtime", remedy="rename the label")
+
+
+# --- other services
+
+
+def _services(scope: Scope, name: str) -> list[Any]:
+    return [*scope.cluster.named("services", name), *scope.cluster.named("load_balancers", name)]
+
+
+@rule("Dependency", "service")
+def _dependency(scope: Scope, dependency: Dependency) -> Requirements:
+    target = dependency.service
+    for namespace, name in scope.owners(target, scope.cluster.named("services", target)):
+        yield Requirement(f"dependency {target!r}", "get", "services", namespace, name)
+
+
+@rule("TaskAffinity", "service")
+def _affinity(scope: Scope, term: TaskAffinity) -> Requirements:
+    """Required anti-affinity also keeps the other service's tasks away."""
+    if (target := term.service) and target != scope.name:
+        for namespace, name in scope.owners(target, scope.cluster.named("services", target)):
+            yield Requirement(f"affinity to {target!r}", "update", "services", namespace, name)
+
+
+@rule("TaskSpec", "labels ContainerSpec.labels LoadBalancerSpec.selector")
+def _selected_labels(scope: Scope, task: TaskSpec) -> Requirements:
+    """A load balancer in a stack selects only in that stack. One in no stack, which accounts
+    cannot write, selects in all of them.
+    """
+    if scope.namespace == NO_STACK:
+        return
+    for balancer in scope.cluster.view.load_balancers.by("stack_id", ""):
+        if has_labels(balancer.spec, Task(spec=task)):
+            name = balancer.spec.name
+            reason = f"labels that load balancer {name!r} selects"
+            yield Requirement(reason, "update", "services", NO_STACK, name)
+
+
+# --- networks and DNS names
+
+
+def _is_shared(network: Network) -> bool:
+    """Every namespace may join these. Pod security decides about the host network."""
+    spec = network.spec
+    return not network.stack_id and (spec.name == POD_NETWORK or spec.driver == "host")
+
+
+@rule("NetworkAttachment", "network address")
+def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
+    rows = scope.cluster.networks(attachment.network)
+    is_shared = all(map(_is_shared, rows)) if rows else attachment.network == POD_NETWORK
+    if is_shared and not attachment.address:
+        return
+    reason = f"network {attachment.network!r}"
+    if attachment.address:
+        reason = f"address {attachment.address} on {reason}"
+    for namespace, name in scope.owners(attachment.network, rows):
+        yield Requirement(reason, USE, "networks", namespace, name)
+
+
+@rule(
+    "ServiceSpec",
+    "name StatefulMode.hostname ContainerSpec.hostname NetworkAttachment.aliases",
+)
+def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
+    """The engine answers for a container's hostname before the cluster's name server is asked."""
+    hostnames = [scope.expanded(one.hostname) for one in all_containers(spec.task)]
+    if spec.stateful.hostname:
+        hostnames.append(f"{spec.stateful.hostname}-{VARIABLE}")
+    yield from _dns_names(scope, spec.task.networks, hostnames)
+
+
+@rule("LoadBalancerSpec", "name NetworkAttachment.aliases")
+def _balancer_dns_names(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
+    yield from _dns_names(scope, spec.networks, [])
+
+
+def _dns_names(
+    scope: Scope, attachments: Iterable[NetworkAttachment], hostnames: list[str]
+) -> Requirements:
+    """Check the names that an object answers to on networks which other namespaces are on.
+
+    Its short name may be used elsewhere too, because each namespace finds its own object first.
+    """
+    short_name = scope.name.removeprefix(f"{scope.namespace}_").lower()
+    for attachment in attachments:
+        rows = scope.cluster.networks(attachment.network)
+        owners = scope.owners(attachment.network, rows)
+        if rows and not owners and all(row.stack_id for row in rows):
+            continue
+        extra = {name.lower() for name in (*attachment.aliases, *hostnames) if name}
+        taken = _names_on(scope, rows) if extra else set()
+        for name in sorted({short_name, *extra}):
+            is_taken = (name in extra and name in taken) or _is_foreign_ordinal(scope, name)
+            if is_taken or _is_outside(scope, name):
+                shown = name.replace(VARIABLE, "*")
+                reason = f"DNS name {shown!r} on network {attachment.network!r}"
+                yield Requirement(reason, USE, "dnsnames", scope.namespace, shown)
+
+
+def _is_foreign_ordinal(scope: Scope, name: str) -> bool:
+    """A service called "db-0" would be found before another namespace's own task "db-0"."""
+    base, _, ordinal = name.rpartition("-")
+    return ordinal.isdecimal() and any(
+        base in {row.spec.name.removeprefix(f"{namespace}_").lower(), row.spec.stateful.hostname}
+        for namespace, row in scope.foreign("services")
+        if base and row.spec.HasField("stateful")
+    )
+
+
+def _is_outside(scope: Scope, name: str) -> bool:
+    """Return whether a DNS name could be meant for another namespace, or for the internet."""
+    if "." not in name and "_" not in name:
+        return False
+    own = scope.namespace.lower()
+    others = {one.lower() for one in scope.cluster.namespaces.names()} - {own}
+    is_own = name.startswith(f"{own}_")
+    if any(name.startswith(f"{one}_") and (len(one) > len(own) or not is_own) for one in others):
+        return True
+    if "." not in name:
+        return False
+    last = name.rpartition(".")[2]
+    is_version = last[:1].isdecimal()  # as in "web-v1.2"; no top-level domain starts so
+    return last in others or not is_version
+
+
+def _names_on(scope: Scope, networks: list[Network]) -> set[str]:
+    """Return the names that objects of other namespaces answer to on these networks."""
+    references = {one for network in networks for one in (network.id, network.spec.name)}
+    names: set[str] = set()
+    for table in ("services", "load_balancers"):
+        for namespace, row in scope.foreign(table):
+            for one in row.spec.task.networks if table == "services" else row.spec.networks:
+                if one.network in references:
+                    names.update(one.aliases)
+                    names.update((row.spec.name, row.spec.name.removeprefix(f"{namespace}_")))
+    return {name.lower() for name in names}
+
+
+# --- published ports and external addresses
+
+
+@rule("PortConfig", "protocol published mode address")
+def _service_port(scope: Scope, port: PortConfig) -> Requirements:
+    is_host_port = port.mode == PUBLISH_MODE_HOST
+    if port.address and not is_host_port:
+        yield _external_address(scope, port.address)
+    else:
+        yield from _published(scope, port.protocol, port.published, is_host_port=is_host_port)
+
+
+@rule(
+    "LoadBalancerSpec",
+    "external_addresses BalancedPort.addresses BalancedPort.protocol BalancedPort.published",
+)
+def _balancer_ports(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
+    for address in (*spec.external_addresses, *(a for port in spec.ports for a in port.addresses)):
+        yield _external_address(scope, address)
+    for port in spec.ports:
+        yield from _published(scope, port.protocol, port.published, is_host_port=False)
+
+
+def _external_address(scope: Scope, address: str) -> Requirement:
+    """Nodes intercept all traffic to the address, whoever it belongs to (CVE-2020-8554)."""
+    reason = f"external address {address}"
+    return Requirement(reason, USE, "externaladdresses", scope.namespace, address)
+
+
+def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) -> Requirements:
+    """Host ports may repeat among themselves: the scheduler puts them on different nodes."""
+    if not number:
+        return
+    is_ingress = protocol == PROTOCOL_TCP and number in INGRESS_PORTS
+    holders = [namespace for namespace, _ in scope.foreign("routes")] if is_ingress else []
+    for namespace, row in (*scope.foreign("services"), *scope.foreign("load_balancers")):
+        wanted = row.spec.endpoint.ports if isinstance(row.spec, ServiceSpec) else row.spec.ports
+        for port in (*wanted, *row.ports):
+            both_on_host = is_host_port and getattr(port, "mode", None) == PUBLISH_MODE_HOST
+            if (port.protocol, port.published) == (protocol, number) and not both_on_host:
+                holders.append(namespace)
+    if holders:
+        reason = f"port {port_name(protocol, number)} is in use by namespace {min(holders)!r}"
+        yield Requirement(reason, remedy="publish another port")
+
+
+# --- routes
+
+
+@rule("RouteSpec", "matches priority HttpMatch.hosts RouteTls.acme RouteTls.cluster")
+def _hosts(scope: Scope, spec: RouteSpec) -> Requirements:
+    """A second claim that an administrator deployed can be kept, but not widened."""
+    for pattern, match in patterns_of(spec):
+        wanted = "a route without a host" if pattern == ANY_HOST else f"host {pattern!r}"
+        terms = RouteSpec(priority=spec.priority, tls=spec.tls, matches=[HttpMatch()])
+        terms.matches[0].CopyFrom(match)
+        terms.matches[0].hosts[:] = [pattern]
+        if claim := scope.cluster.hosts.conflict(pattern, scope.namespace):
+            held = "every host" if claim.pattern == ANY_HOST else repr(claim.pattern)
+            yield Requirement(
+                f"{wanted} conflicts with namespace {claim.namespace!r}, which routes {held}",
+                remedy="use another host, or ask a cluster administrator to run: "
+                f"swarmpy cluster update --share-host '{claim.pattern}'",
+                terms=terms.SerializeToString(deterministic=True),
+            )
+
+
+@rule("RouteSpec", "RouteBackend.service RouteTls.secret")
+def _route_targets(scope: Scope, spec: RouteSpec) -> Requirements:
+    """A route decides who reaches its backends and mirrors, so any change needs permission."""
+    terms = RouteSpec()
+    terms.CopyFrom(spec)
+    terms.ClearField("labels")
+    data = terms.SerializeToString(deterministic=True)
+    for target in (backend.service for backend in spec.backends):
+        for namespace, name in scope.owners(target, _services(scope, target)):
+            reason = f"backend {target!r}"
+            yield Requirement(reason, "update", "services", namespace, name, terms=data)
+    if secret := spec.tls.secret:
+        for namespace, name in scope.owners(secret, scope.cluster.named("secrets", secret)):
+            reason = f"TLS secret {secret!r}"
+            yield Requirement(reason, "get", "secrets", namespace, name, terms=data)

@@ -1,0 +1,132 @@
+"""What a rule works with: the cluster as a transaction leaves it, seen from one namespace."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.container.template import FIELDS, is_template, render
+from swarmpy.core.routes.host_claims import HostClaim, HostOwners, patterns_of
+from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.objects_pb2 import Network, Volume
+from swarmpy.store.tables import BY_NAME
+from swarmpy.store.transaction import Editor
+
+VARIABLE = "\0"
+"""Stands for the part of a template that is known only on the node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Requirement:
+    """A permission that a spec needs beyond the right to write its own object.
+
+    An update needs only the requirements that the stored spec does not have already.
+    """
+
+    reason: str
+    """What in the spec needs it: "secret 'b_pw'"."""
+    verb: str = EVERYTHING.verb
+    resource: str = EVERYTHING.resource
+    namespace: str = ""
+    name: str = ""
+    remedy: str = ""
+    """For what only cluster administrators may do."""
+    terms: bytes = b""
+    """The parts of the spec that it was granted for. If they change, it is needed again."""
+    exposes_data: bool = False
+    """It gives containers access to data, so it is needed again when the containers change."""
+
+    @property
+    def question(self) -> AccessQuestion:
+        return AccessQuestion(
+            verb=self.verb, resource=self.resource, namespace=self.namespace, name=self.name
+        )
+
+
+class Cluster:
+    """Lookups that include the rows which a transaction writes."""
+
+    def __init__(self, tx: Editor) -> None:
+        self.tx = tx
+        self.view = tx.view
+        self.namespaces = Namespaces(tx.view, [row for _, row in tx.stacks.written()])
+        self._created: dict[str, dict[str, list[Any]]] = {}
+
+    def named(self, table: str, name: str) -> list[Any]:
+        """Return the rows of a name; for configs and secrets, all versions."""
+        if table not in self._created:
+            created = self._created[table] = {}
+            for old, row in self.tx.table(table).written():
+                if old is None:
+                    created.setdefault(name_of(row), []).append(row)
+        indexes = [one for one in ("name", "family") if one in BY_NAME[table].indexes]
+        ids = {row.id for index in indexes for row in self.view.table(table).by(index, name)}
+        stored = (self.tx.table(table).find(row_id) for row_id in sorted(ids))
+        return [*filter(None, stored), *self._created[table].get(name, ())]
+
+    def networks(self, reference: str) -> list[Network]:
+        """Return the networks that a name or id could mean."""
+        by_id = self.tx.networks.find(reference)
+        return [*self.named("networks", reference), *filter(None, [by_id])]
+
+    @cached_property
+    def hosts(self) -> HostOwners:
+        """The owners of route hosts before the transaction."""
+        claims = (
+            HostClaim(pattern, self.namespaces.of_row(route), route.created_at_ms)
+            for route in self.view.routes
+            for pattern, _ in patterns_of(route.spec)
+        )
+        return HostOwners(claims, set(self.view.cluster.spec.shared_hosts))
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The object whose spec is being checked."""
+
+    cluster: Cluster
+    namespace: str
+    name: str
+    """As stored: "shop_web"."""
+
+    def expanded(self, text: str) -> str:
+        """Return a template with the service's name filled in, and VARIABLE for other fields."""
+        if not is_template(text):
+            return text
+        known = {".Service.Name": self.name, ".Task.Name": f"{self.name}-{VARIABLE}"}
+        return render(text, dict.fromkeys(FIELDS, VARIABLE) | known, {})
+
+    def volumes(self, source: str) -> list[Volume]:
+        """Return the volumes that a mount source could mean. Engines call some "NAME.ID"."""
+        cluster = self.cluster
+        name, variable, _ = self.expanded(source).partition(VARIABLE)
+        if variable:
+            rows = cluster.view.volumes
+            return [row for row in rows if f"{row.spec.name}.{row.id}".startswith(name)]
+        by_id = cluster.tx.volumes.find(name.rpartition(".")[2])
+        return [*cluster.named("volumes", name), *filter(None, [by_id])]
+
+    def foreign(self, table: str) -> Iterator[tuple[str, Any]]:
+        """Yield (namespace, row) for the stored rows of other namespaces."""
+        for row in self.cluster.view.table(table):
+            if (namespace := self.cluster.namespaces.of_row(row)) != self.namespace:
+                yield namespace, row
+
+    def owners(self, name: str, rows: Iterable[Any]) -> list[tuple[str, str]]:
+        """Return (namespace, short name) of what a reference means in other namespaces.
+
+        `rows` are what it resolves to. Without any, the name is judged by every namespace that it
+        could come to belong to.
+        """
+        namespaces = self.cluster.namespaces
+        meant = {(namespaces.of_row(row), name_of(row)) for row in rows}
+        meant = meant or {(namespace, name) for namespace in namespaces.candidates(name)}
+        return [
+            (namespace, full.removeprefix(f"{namespace}_"))
+            for namespace, full in sorted(meant)
+            if namespace != self.namespace
+        ]

@@ -1,0 +1,44 @@
+"""Asks every node with an ingress router how it does."""
+
+from __future__ import annotations
+
+from swarmpy.core.routes.role import routes_http
+from swarmpy.manager.brokers.fan_out import Gathering
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.pb.control_pb2 import GetIngressResponse, NodeIngress
+from swarmpy.pb.dispatcher_pb2 import IngressAnswer, IngressQuestion, ManagerMessage
+from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+
+PATIENCE_S = 3.0
+
+
+class IngressBroker:
+    """Any number of rounds at once."""
+
+    def __init__(self, seat: Seat, roster: Roster) -> None:
+        self._seat = seat
+        self._gathering: Gathering[IngressAnswer] = Gathering(seat, roster, PATIENCE_S)
+
+    async def run(self) -> GetIngressResponse:
+        """Return what the routers of nodes that are not down report; who says nothing is named."""
+        asked = [
+            node.id
+            for node in self._seat.store.view.nodes
+            if routes_http(node) and node.status.state != NODE_STATE_DOWN
+        ]
+        answers = await self._gathering.ask(
+            asked,
+            lambda round_id, _node_id: ManagerMessage(ingress=IngressQuestion(id=round_id)),
+        )
+        return GetIngressResponse(
+            nodes=[
+                NodeIngress(node_id=node_id, report=answer.report)
+                for node_id, answer in sorted(answers.items())
+            ],
+            silent_ids=[node_id for node_id in asked if node_id not in answers],
+        )
+
+    def reported(self, node_id: str, answer: IngressAnswer) -> None:
+        """Take in what a node's agent says of its router."""
+        self._gathering.reported(node_id, answer.question_id, answer)

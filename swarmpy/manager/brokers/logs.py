@@ -1,0 +1,245 @@
+"""Brings the log lines of a service or task from the agents that have them to who asked.
+
+    Logs call ──LogRequest──> session of each node        (nothing is stored on the way)
+        ^                         the agent dials back
+        └──lines, warnings── PublishLogs <──┘
+
+A node that does not answer costs a warning, not the answer. An agent answers every request,
+if only with one empty chunk that names it.
+
+While following, a task is requested once it has started, and from its first line if that happens
+during the call. A request that fails is repeated from where it stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+
+from swarmpy.core.container.log_cursor import LogCursor, resume_all
+from swarmpy.core.model.events import node_name
+from swarmpy.errors import NotFound, Unavailable
+from swarmpy.manager.brokers.log_answer import Answer, LogTarget, Outage, Part, TaskLog
+from swarmpy.manager.cancel_scope import until_first_ends
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.session_registry import Roster
+from swarmpy.manager.server import Send
+from swarmpy.pb.dispatcher_pb2 import (
+    LogChunk,
+    LogOptions,
+    LogRequest,
+    ManagerMessage,
+    PublishLogsResponse,
+)
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_ACCEPTED, TASK_STATE_STARTING
+from swarmpy.rpc.peer import Peer
+
+RETRY_S = 1.0
+"""Delay before a followed node whose request failed is asked again."""
+REQUESTS_PER_NODE = 8
+"""Open requests of one call to one node before they are merged. An agent serves a limited number
+at a time, and tasks that start one by one would each take one."""
+
+
+def has_started(task: Task) -> bool:
+    """Return whether a task has, or had, a started container, or will never have one."""
+    status = task.status
+    return status.state >= TASK_STATE_STARTING or any(one.run_id for one in status.containers)
+
+
+class LogBroker:
+    """Connects Logs calls with PublishLogs calls by request id."""
+
+    def __init__(self, seat: Seat, roster: Roster) -> None:
+        self._seat = seat
+        self._roster = roster
+        self._open: dict[str, tuple[Answer, Part]] = {}
+
+    async def logs(self, target: LogTarget, options: LogOptions, send: Send) -> None:
+        """Send the target's lines until every node is through and, when they are followed,
+        the target cannot grow any more.
+        """
+        with self._answer(options) as answer:
+            self._add_tasks(answer, target, started_later=False)
+            self._ask(answer)
+            works = [self._pass_on(answer, target, send), self._watch_nodes(answer)]
+            if options.follow:
+                works.append(self._follow(answer, target))
+            await until_first_ends(*works)
+
+    async def publish(self, peer: Peer, chunks: AsyncIterator[LogChunk]) -> PublishLogsResponse:
+        """Take the lines of one LogRequest from the node that it was sent to.
+
+        Raises:
+            NotFound: nobody listens, or not any more.
+        """
+        async for first in chunks:
+            answer, part = self._listener(peer, first.request_id)
+            part.attached = True
+            answer.outages.pop(part.node_id, None)
+            async with part.leash.held():
+                try:
+                    await answer.add(part, first.lines)
+                    async for chunk in chunks:
+                        await answer.add(part, chunk.lines)
+                        for warning in chunk.warnings:
+                            answer.warn(warning)
+                    self._close(answer, part, done=True)
+                finally:
+                    self._fail(answer, part, f"the lines of {part.node_name} broke off")
+        return PublishLogsResponse()
+
+    # --- the client's side
+
+    @contextmanager
+    def _answer(self, options: LogOptions) -> Iterator[Answer]:
+        answer = Answer(self._seat.clock, options)
+        try:
+            yield answer
+        finally:
+            for part in list(answer.parts):
+                self._cancel(answer, part)
+
+    def _add_tasks(self, answer: Answer, target: LogTarget, *, started_later: bool) -> None:
+        """Add the tasks that have lines by now, and drop those that were removed."""
+        view, options = self._seat.store.view, answer.options
+        for task in target.tasks(view):
+            if task.id in answer.tasks or not task.node_id:
+                continue
+            is_accepted = task.status.state >= TASK_STATE_ACCEPTED
+            if has_started(task) if options.follow else is_accepted:
+                cursor = LogCursor(options, None if started_later else self._seat.now_ms)
+                answer.tasks[task.id] = TaskLog(task.node_id, cursor, reads_all=started_later)
+        for task_id, known in list(answer.tasks.items()):
+            if known.part is None and task_id not in view.tasks:
+                del answer.tasks[task_id]
+
+    def _ask(self, answer: Answer) -> None:
+        """Request every task that is neither done nor being read."""
+        now = self._seat.clock.monotonic()
+        wanted: dict[tuple[str, bool], dict[str, TaskLog]] = {}
+        for task_id, task in answer.tasks.items():
+            outage = answer.outages.get(task.node_id)
+            if not task.done and task.part is None and (outage is None or outage.retry_at <= now):
+                wanted.setdefault((task.node_id, task.reads_all), {})[task_id] = task
+        for (node_id, reads_all), tasks in sorted(wanted.items()):
+            alike = [p for p in answer.parts if (p.node_id, p.reads_all) == (node_id, reads_all)]
+            if len(alike) >= REQUESTS_PER_NODE:
+                for part in alike:
+                    self._cancel(answer, part)
+                    tasks.update(part.tasks)
+            self._ask_node(answer, node_id, tasks, reads_all=reads_all)
+
+    def _ask_node(
+        self, answer: Answer, node_id: str, tasks: dict[str, TaskLog], *, reads_all: bool
+    ) -> None:
+        part = Part(
+            request_id=self._seat.ids.new_id(),
+            node_id=node_id,
+            node_name=node_name(self._seat.store.view.nodes.find(node_id), node_id),
+            tasks=tasks,
+            reads_all=reads_all,
+            heard_at=self._seat.clock.monotonic(),
+        )
+        answer.parts.append(part)
+        self._open[part.request_id] = (answer, part)
+        for task in tasks.values():
+            task.part = part
+        options = answer.options
+        if reads_all:
+            options = resume_all([task.cursor for task in tasks.values()])
+        request = LogRequest(id=part.request_id, task_ids=sorted(tasks), options=options)
+        try:
+            self._roster.ask(node_id, ManagerMessage(logs=request))
+        except Unavailable as error:
+            self._fail(answer, part, f"no lines of {part.node_name}: {error.message}")
+
+    def _close(self, answer: Answer, part: Part, *, done: bool) -> None:
+        """End a request. Its tasks are requested again unless they are `done`."""
+        if part.ended:
+            return
+        part.ended = True
+        answer.parts.remove(part)
+        del self._open[part.request_id]
+        for task in part.tasks.values():
+            task.part, task.done = None, done
+            task.reads_all |= part.attached or answer.options.tail <= 0
+        answer.nudge()
+
+    def _cancel(self, answer: Answer, part: Part) -> None:
+        self._close(answer, part, done=False)
+        part.leash.pull(NotFound("nobody listens to these logs any more"))
+
+    def _fail(self, answer: Answer, part: Part, reason: str) -> None:
+        """End a request that failed: with a warning, or when following, with a later retry."""
+        if part.ended:
+            return
+        self._close(answer, part, done=not answer.options.follow)
+        if not answer.options.follow:
+            answer.warn(reason)
+            return
+        now = self._seat.clock.monotonic()
+        outage = answer.outages.setdefault(part.node_id, Outage(now, now, reason))
+        outage.retry_at, outage.reason = now + RETRY_S, reason
+
+    async def _pass_on(self, answer: Answer, target: LogTarget, send: Send) -> None:
+        """Send what arrives; return when nothing more can."""
+        while True:
+            for response in answer.take():
+                await send(response)
+            grows = answer.options.follow and target.may_grow(self._seat.store.view)
+            if answer.options.follow and not grows:
+                # The store may be ahead of `_follow`.
+                self._add_tasks(answer, target, started_later=True)
+            if not grows and answer.complete:
+                return
+            await answer.changed()
+
+    async def _watch_nodes(self, answer: Answer) -> None:
+        """Stop waiting for nodes that say nothing, and retry those that failed. A node that is
+        followed may be silent, but must have taken up the request.
+        """
+        silence_s = self._seat.settings.silence_s
+        while True:
+            await self._seat.clock.sleep(silence_s / 5)
+            now = self._seat.clock.monotonic()
+            for part in list(answer.parts):
+                may_be_silent = answer.options.follow and part.attached
+                if not may_be_silent and now - part.heard_at >= silence_s:
+                    reason = f"no lines of {part.node_name}: it was silent for {silence_s:g} s"
+                    self._fail(answer, part, reason)
+                    self._cancel(answer, part)
+            if answer.outages:
+                self._report_outages(answer, now - silence_s)
+            if answer.options.follow:
+                self._ask(answer)
+
+    def _report_outages(self, answer: Answer, before: float) -> None:
+        """Warn once about each outage that has lasted; after a short one no line is missing."""
+        unread = {task.node_id for task in answer.tasks.values() if not task.done}
+        for node_id, outage in list(answer.outages.items()):
+            if node_id not in unread:
+                del answer.outages[node_id]
+            elif outage.since <= before:
+                if not outage.reported:
+                    outage.reported = True
+                    answer.warn(outage.reason)
+                node = self._seat.store.view.nodes.find(node_id)
+                outage.is_down = node is None or node.status.state == NODE_STATE_DOWN
+                answer.nudge()
+
+    async def _follow(self, answer: Answer, target: LogTarget) -> None:
+        """Ask for tasks that start meanwhile."""
+        async for _ in self._seat.store.watch(("tasks", "services")):
+            self._add_tasks(answer, target, started_later=True)
+            self._ask(answer)
+            answer.nudge()
+
+    # --- the agents' side
+
+    def _listener(self, peer: Peer, request_id: str) -> tuple[Answer, Part]:
+        found = self._open.get(request_id)
+        if found is None or found[1].node_id != peer.node_id:
+            raise NotFound("nobody listens to these logs")
+        return found

@@ -1,0 +1,147 @@
+"""Gets the certificates that routes want by ACME, one after the other, and renews them.
+
+The challenge goes through the store to every router, so whichever node the ACME server asks shows
+it. Until there is a new certificate the old one is shown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
+
+import structlog
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms, retry_ms
+from swarmpy.errors import Unavailable
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.duty import repeat
+from swarmpy.pb.http_pb2 import ServerCertificate
+from swarmpy.pb.objects_pb2 import Certificate
+from swarmpy.pb.specs_pb2 import AcmeSettings
+from swarmpy.security.host_certificate import read_host_certificate
+from swarmpy.security.keys import pem_of_key
+from swarmpy.store.transaction import Editor
+
+if TYPE_CHECKING:
+    from swarmpy.manager.certs.acme import Order
+
+log = structlog.get_logger()
+
+FOLLOW_S = 2.0
+"""By then every router shows a challenge that was written."""
+
+
+class Account(Protocol):
+    """Whom certificates are asked of. It blocks."""
+
+    def order(self, host: str, key_pem: bytes, *, by_http: bool) -> Order: ...
+
+    def finish(self, order: Order, now_s: float) -> bytes: ...
+
+
+def _acme_account(settings: AcmeSettings, key_pem: bytes) -> Account:
+    from swarmpy.manager.certs.acme import AcmeAccount  # noqa: PLC0415  most swarms do without its library
+
+    return AcmeAccount(settings, key_pem)
+
+
+class AcmeCertificates:
+    """No control loop: it speaks with a server, and makes keys."""
+
+    def __init__(
+        self, seat: Seat, account: Callable[[AcmeSettings, bytes], Account] = _acme_account
+    ) -> None:
+        self._seat = seat
+        self._account = account
+
+    async def run(self) -> None:
+        """Keep every certificate fresh until cancelled."""
+        every_s = self._seat.settings.host_certificates_check_s
+        await repeat(self.look, self._seat.clock, every_s, "acme_certificate_unchanged")
+
+    async def look(self) -> None:
+        """Get the certificate that is due, if one is."""
+        host = self._due()
+        if host is None:
+            return
+        key_pem = pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+        try:
+            chain_pem = await self._get(host, key_pem)
+            now_s = self._seat.clock.now()
+            expires_at_s = read_host_certificate(chain_pem, key_pem, now_s).expires_at_s
+        except Unavailable as error:
+            why = error.message
+            log.warning("acme_certificate_refused", host=host, why=why)
+            await self._write(host, lambda row: self._fail(row, why))
+            return
+        log.info("acme_certificate_got", host=host)
+        await self._write(host, lambda row: self._take(row, chain_pem, key_pem, expires_at_s))
+
+    def _due(self) -> str | None:
+        view = self._seat.store.view
+        for host, is_acme in hosts_to_certify(view.routes).items():
+            rows = view.certificates.by("host", host)
+            if is_acme and not (rows and self._seat.now_ms < rows[0].renew_at_ms):
+                return host
+        return None
+
+    async def _get(self, host: str, key_pem: bytes) -> bytes:
+        """Return a new certificate's chain. Raises Unavailable."""
+        view = self._seat.store.view
+        account = self._account(view.cluster.spec.acme, await self._account_key())
+        # Where port 443 does not lead here, port 80 may: each failure is followed by the other way.
+        failures = sum(row.failures for row in view.certificates.by("host", host))
+        order = await asyncio.to_thread(account.order, host, key_pem, by_http=failures % 2 == 1)
+        if order.challenge is not None:
+            shown: ServerCertificate = order.challenge
+            await self._write(host, lambda row: row.challenge.CopyFrom(shown))
+            await self._seat.clock.sleep(FOLLOW_S)
+        return await asyncio.to_thread(account.finish, order, self._seat.clock.now())
+
+    async def _account_key(self) -> bytes:
+        """Return the key that the swarm's account is known by, made with the first order."""
+        fresh = pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+
+        def decide(tx: Editor) -> bytes:
+            cluster = tx.view.cluster
+            if cluster.acme_key_pem:
+                return cluster.acme_key_pem
+            with tx.clusters.edit(cluster.id) as edited:
+                edited.acme_key_pem = fresh
+            return fresh
+
+        return await self._seat.write(decide)
+
+    async def _write(self, host: str, change: Callable[[Certificate], None]) -> None:
+        """Change the row of a host, made if there is none."""
+
+        def decide(tx: Editor) -> None:
+            rows = tx.view.certificates.by("host", host)
+            if rows and rows[0].acme:
+                with tx.certificates.edit(rows[0].id) as row:
+                    change(row)
+                return
+            for row in rows:
+                tx.certificates.delete(row.id)
+            new = Certificate(id=self._seat.ids.new_id(), host=host, acme=True)
+            change(new)
+            tx.certificates.create(new)
+
+        await self._seat.write(decide)
+
+    def _fail(self, row: Certificate, why: str) -> None:
+        row.ClearField("challenge")
+        row.failures += 1
+        row.error = why
+        row.renew_at_ms = retry_ms(row.failures, self._seat.now_ms)
+
+    def _take(
+        self, row: Certificate, chain_pem: bytes, key_pem: bytes, expires_at_s: float
+    ) -> None:
+        for field in ("challenge", "failures", "error"):
+            row.ClearField(field)
+        row.chain_pem, row.key_pem = chain_pem, key_pem
+        row.expires_at_ms = int(expires_at_s * 1000)
+        row.renew_at_ms = renewal_ms(row.host, self._seat.now_ms, row.expires_at_ms)

@@ -1,0 +1,52 @@
+"""Moves a CA rotation through its phases. The decisions are in core/auth/ca_rotation.py."""
+
+from __future__ import annotations
+
+import structlog
+
+from swarmpy.core.auth.ca_rotation import advance, can_advance
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.duty import repeat
+from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_ISSUE, CaRotationPhase
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+log = structlog.get_logger()
+
+SETTLE_S = 1.0
+"""Between the last node's report and the next phase, for handshakes and calls in flight."""
+
+
+class CaRotationDuty:
+    """Keeps no state of its own, so a new leader continues from the store."""
+
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def run(self) -> None:
+        """Advance whenever a phase is complete, until cancelled."""
+        await repeat(self._advance_once, self._seat.clock, SETTLE_S, "ca_rotation_not_advanced")
+
+    async def _advance_once(self) -> None:
+        seat = self._seat
+        await seat.store.until(lambda view: view.cluster.HasField("ca_rotation"), ("clusters",))
+        if not _can_advance(seat.store.view):
+            return
+        await seat.clock.sleep(SETTLE_S)
+
+        def decide(tx: Editor) -> None:
+            if not _can_advance(tx.view):
+                return
+            with tx.clusters.edit(tx.view.cluster.id) as cluster:
+                advance(cluster)
+                phase = cluster.ca_rotation.phase
+            if phase == CA_ROTATION_PHASE_ISSUE:  # join tokens pin the old root
+                for token in tx.view.join_tokens:
+                    tx.join_tokens.delete(token.id)
+            log.info("ca_rotation_advanced", phase=CaRotationPhase.Name(phase) if phase else "done")
+
+        await seat.write(decide)
+
+
+def _can_advance(view: View) -> bool:
+    return can_advance(view.cluster, view.nodes)

@@ -1,0 +1,86 @@
+"""Gets the certificates that routes want from the swarm's own authority, and renews them.
+
+No control loop, for a decision cannot make keys. The decision what is due is in
+core/routes/host_certificates.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import structlog
+
+from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.duty import repeat
+from swarmpy.pb.objects_pb2 import Certificate
+from swarmpy.security.trust import issuer_of
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+log = structlog.get_logger()
+
+LIFETIME_S = 90 * 86400.0
+
+
+class HostCertificates:
+    """Looks over and over; a new host has its certificate within a second."""
+
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def run(self) -> None:
+        """Keep every certificate fresh until cancelled."""
+        every_s = self._seat.settings.host_certificates_check_s
+        await repeat(self.look, self._seat.clock, every_s, "host_certificates_unchanged")
+
+    async def look(self) -> None:
+        """Begin, renew and forget what is due."""
+        view = self._seat.store.view
+        if not any(self._due(view)) and not any(_unwanted(view)):
+            return
+        signed = [self._signed(host) for host in self._due(view)]
+
+        def decide(tx: Editor) -> None:
+            for row in list(_unwanted(tx.view)):
+                tx.certificates.delete(row.id)
+            for new in signed:
+                for old in tx.view.certificates.by("host", new.host):
+                    tx.certificates.delete(old.id)
+                tx.certificates.create(new)
+                log.info("host_certificate_signed", host=new.host)
+
+        await self._seat.write(decide)
+
+    def _due(self, view: View) -> Iterator[str]:
+        """Yield the hosts whose certificate is to be signed now."""
+        for host, is_acme in hosts_to_certify(view.routes).items():
+            rows = view.certificates.by("host", host)
+            if not is_acme and not (rows and self._is_current(view, rows[0])):
+                yield host
+
+    def _is_current(self, view: View, row: Certificate) -> bool:
+        """Return whether a certificate is from the current CA and not yet due for renewal."""
+        if not row.chain_pem or self._seat.now_ms >= row.renew_at_ms:
+            return False
+        return issuer_of(row.chain_pem) == issuer_of(view.cluster.ca_certificate_pem)
+
+    def _signed(self, host: str) -> Certificate:
+        seat = self._seat
+        now_s = seat.clock.now()
+        chain_pem, key_pem = seat.authority().sign_host(host, ttl_s=LIFETIME_S, now_s=now_s)
+        expires_at_ms = int((now_s + LIFETIME_S) * 1000)
+        return Certificate(
+            id=seat.ids.new_id(),
+            host=host,
+            chain_pem=chain_pem,
+            key_pem=key_pem,
+            expires_at_ms=expires_at_ms,
+            renew_at_ms=renewal_ms(host, seat.now_ms, expires_at_ms),
+        )
+
+
+def _unwanted(view: View) -> Iterator[Certificate]:
+    """Yield what no route asks for any more."""
+    hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
+    return (row for row in view.certificates if hosts.get(row.host) != row.acme)

@@ -1,0 +1,127 @@
+"""Hands out published ports, subnets and addresses, and makes new tasks ready for a node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from typing import ClassVar
+
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.model.actions import (
+    Action,
+    AllocatePorts,
+    AllocateVirtualAddresses,
+    Decision,
+    take,
+)
+from swarmpy.core.model.events import Tell
+from swarmpy.core.model.task import is_ended, keeps_slot
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
+from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Service, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
+from swarmpy.store.store import Store
+from swarmpy.store.view import View
+from swarmpy.store.watch import RowChange
+
+EVERYTHING = "everything"
+"""The one key: what one object gets, another cannot have, so all are decided on at once."""
+
+
+class Allocator(ControlLoop):
+    """Woken by what asks for something, and by what gives it back."""
+
+    tables: ClassVar[tuple[str, ...]] = (
+        "clusters",
+        "services",
+        "load_balancers",
+        "networks",
+        "nodes",
+        "volumes",
+        "tasks",
+    )
+
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._forget()
+
+    def _forget(self) -> None:
+        """Nothing is kept that could not be found by looking at all services and tasks."""
+        self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
+        self._settled: set[str] = set()
+
+    def keys(self, view: View) -> Iterable[str]:
+        self._forget()
+        return (EVERYTHING,)
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        if change.table == "nodes":
+            return () if _subnets(change.old) == _subnets(change.new) else (EVERYTHING,)
+        if change.table == "networks":
+            self._forget()
+        self._settled.discard(change.id)
+        return (EVERYTHING,)
+
+    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+        if self.store.view.networks:
+            for _, _, old, new in changes:
+                self._held.follow(old, new)
+        matters = any(_asks(new) or _gives_back(old, new) for _, _, old, new in changes)
+        return (EVERYTHING,) if matters else ()
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        assert key == EVERYTHING
+        pools = [pool for cluster in view.clusters for pool in cluster.spec.address_pools]
+        holdings = Holdings(
+            services=view.services.by_id(),
+            networks=view.networks.by_id(),
+            tasks=view.tasks,
+            waiting=view.tasks.by("to_allocate", "yes"),
+            held=self._held,
+            settled=self._settled,
+            balancers=list(view.load_balancers),
+            nodes=view.nodes,
+            pools=tuple(pools),
+            find_volume=finder(view),
+        )
+        decision = take((action,) for action in allocate(holdings) if not _is_told(view, action))
+        if decision.look_again_ms is None:
+            self._settle(holdings.services, decision)
+        return decision
+
+    def _settle(self, services: Mapping[str, Service], whole: Decision) -> None:
+        """Look no more at services that get nothing and lack nothing, until they change."""
+        kinds = (AllocatePorts, AllocateVirtualAddresses)
+        given = {action.service_id for action in whole.actions if isinstance(action, kinds)}
+        for service_id in services.keys() - self._settled - given:
+            service = services[service_id]
+            if not service.allocation_error and not service.virtual_address_error:
+                self._settled.add(service_id)
+
+
+def _subnets(node: Node | None) -> list[NodeSubnet]:
+    return [] if node is None else list(node.description.subnets)
+
+
+def _asks(new: Task | None) -> bool:
+    return new is not None and new.status.state == TASK_STATE_NEW
+
+
+def _gives_back(old: Task | None, new: Task | None) -> bool:
+    if old is None:
+        return False
+    if new is None or is_ended(new):
+        return not is_ended(old) and (bool(old.addresses) or old.status.state == TASK_STATE_PENDING)
+    # Others may wait to hear on which node it puts a volume.
+    return not keeps_slot(new) and keeps_slot(old) and old.status.state == TASK_STATE_PENDING
+
+
+def _is_told(view: View, action: Action) -> bool:
+    """Say whether the same event is still there: a lasting cause is told of once."""
+    return isinstance(action, Tell) and any(
+        (event.reason, event.message) == (action.event.reason, action.event.message)
+        for event in view.events.by("object_id", action.event.object_id)
+    )

@@ -1,0 +1,265 @@
+"""Does what decisions ask for, inside one transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TypeVar, assert_never
+
+from swarmpy.core.container.images import digests_for
+from swarmpy.core.model.actions import (
+    Action,
+    AdoptTask,
+    AllocateBalancer,
+    AllocatePorts,
+    AllocateSubnet,
+    AllocateTask,
+    AllocateVirtualAddresses,
+    AllocateVxlanId,
+    AssignTask,
+    CreateRun,
+    CreateTask,
+    DeleteRow,
+    DeleteTask,
+    EndTask,
+    Evict,
+    Nominate,
+    NoteSchedule,
+    RemoveService,
+    RemoveVolume,
+    SetDesiredState,
+    SetJob,
+    SetMaintenance,
+    SetPendingReason,
+    SetReplicas,
+    SetRevisionOutcome,
+    SetRollout,
+    SetVolumeNodes,
+    StartAt,
+)
+from swarmpy.core.model.events import Tell
+from swarmpy.core.model.service import resize
+from swarmpy.core.model.task import may_become
+from swarmpy.ids import IdSource
+from swarmpy.manager.controllers.volume_claims import claim
+from swarmpy.manager.queries.revisions_revisions import turn_back
+from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task
+from swarmpy.pb.types_pb2 import (
+    TASK_STATE_ASSIGNED,
+    TASK_STATE_PENDING,
+    TASK_STATE_SHUTDOWN,
+    TaskState,
+)
+from swarmpy.store.transaction import Editor
+
+R = TypeVar("R", Task, Service, Event)
+
+
+def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -> None:
+    """Write every action into `tx`; the rows that they bring are its own from then on."""
+    for action in actions:
+        match action:
+            case AssignTask():
+                _assign(tx, action.task_id, action.node_id, ids, now_ms)
+            case CreateTask() | CreateRun() | Tell():
+                _create(tx, action, ids)
+            case NoteSchedule():
+                _note_schedule(tx, action)
+            case DeleteTask(task_id):
+                tx.tasks.delete(task_id)
+            case DeleteRow(table, row_id):
+                tx.table(table).delete(row_id)
+            case (
+                AllocateBalancer()
+                | AllocateSubnet()
+                | AllocateVxlanId()
+                | RemoveVolume()
+                | SetVolumeNodes()
+                | SetRevisionOutcome()
+                | SetMaintenance()
+            ):
+                _edit_belonging(tx, action)
+            case (
+                AllocatePorts()
+                | AllocateVirtualAddresses()
+                | SetRollout()
+                | SetReplicas()
+                | SetJob()
+                | RemoveService()
+            ):
+                _edit_service(tx, action, ids)
+            case (
+                SetDesiredState()
+                | StartAt()
+                | AdoptTask()
+                | AllocateTask()
+                | SetPendingReason()
+                | Evict()
+                | Nominate()
+                | EndTask()
+            ):
+                _edit_task(tx, action, now_ms)
+            case _:
+                assert_never(action)
+
+
+def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) -> None:
+    match action:
+        case CreateTask(task):
+            task.sequence = tx.view.index
+            tx.tasks.create(_with_id(task, ids))
+            if task.service_id:
+                tx.services.check(task.service_id)
+        case CreateRun(run):
+            tx.services.create(_with_id(run, ids))
+            tx.cron_jobs.check(run.cron_job_id)
+        case Tell(event):
+            tx.events.create(_with_id(event, ids))
+
+
+def _with_id(row: R, ids: IdSource) -> R:
+    row.id = ids.new_id()
+    return row
+
+
+def _note_schedule(tx: Editor, action: NoteSchedule) -> None:
+    with tx.cron_jobs.edit(action.cron_job_id) as cron_job:
+        cron_job.considered_until_ms = action.until_ms
+        cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
+
+
+def _edit_belonging(
+    tx: Editor,
+    action: (
+        AllocateBalancer
+        | AllocateSubnet
+        | AllocateVxlanId
+        | RemoveVolume
+        | SetVolumeNodes
+        | SetRevisionOutcome
+        | SetMaintenance
+    ),
+) -> None:
+    match action:
+        case AllocateBalancer(balancer_id, addresses, ports, error):
+            with tx.load_balancers.edit(balancer_id) as balancer:
+                balancer.ClearField("virtual_addresses")
+                balancer.virtual_addresses.extend(addresses)
+                balancer.ClearField("ports")
+                balancer.ports.extend(ports)
+                balancer.allocated = not error
+                balancer.allocation_error = error
+        case AllocateSubnet(network_id, subnet, ipv6_subnet):
+            with tx.networks.edit(network_id) as network:
+                network.subnet = subnet
+                network.ipv6_subnet = ipv6_subnet
+        case AllocateVxlanId(network_id, vxlan_id):
+            with tx.networks.edit(network_id) as network:
+                network.vxlan_id = vxlan_id
+        case RemoveVolume(volume_id):
+            with tx.volumes.edit(volume_id) as volume:
+                volume.removing = True
+        case SetVolumeNodes(volume_id, node_id, candidate_node_ids, confirmed_at_ms):
+            tx.nodes.check(node_id)
+            with tx.volumes.edit(volume_id) as volume:
+                volume.node_ids[:] = [node_id]
+                volume.candidate_node_ids[:] = candidate_node_ids
+                volume.confirmed_at_ms = confirmed_at_ms
+        case SetRevisionOutcome(revision_id, outcome, message):
+            with tx.stack_revisions.edit(revision_id) as revision:
+                revision.outcome, revision.outcome_message = outcome, message
+        case SetMaintenance(node_id, is_open):
+            with tx.nodes.edit(node_id) as node:
+                node.in_maintenance = is_open
+
+
+def _edit_service(
+    tx: Editor,
+    action: (
+        AllocatePorts | AllocateVirtualAddresses | SetRollout | SetReplicas | SetJob | RemoveService
+    ),
+    ids: IdSource,
+) -> None:
+    with tx.services.edit(action.service_id) as service:
+        match action:
+            case AllocatePorts(_, ports, error):
+                del service.ports[:]
+                service.ports.extend(ports)
+                service.ports_allocated = not error
+                service.allocation_error = error
+            case AllocateVirtualAddresses(_, addresses, error):
+                del service.virtual_addresses[:]
+                service.virtual_addresses.extend(addresses)
+                service.virtual_address_error = error
+            case SetRollout(_, status, revision):
+                service.rollout.CopyFrom(status)
+                if revision:
+                    turn_back(tx, service, revision, f"rolled back: {status.message}", ids)
+            case SetReplicas(_, replicas):
+                resize(service.spec, replicas)
+            case SetJob(_, job):
+                service.job.CopyFrom(job)
+            case RemoveService():
+                service.removing = True
+
+
+def _edit_task(
+    tx: Editor,
+    action: (
+        SetDesiredState
+        | StartAt
+        | AdoptTask
+        | AllocateTask
+        | SetPendingReason
+        | Evict
+        | Nominate
+        | EndTask
+    ),
+    now_ms: int,
+) -> None:
+    with tx.tasks.edit(action.task_id) as task:
+        match action:
+            case SetDesiredState(_, state):
+                assert task.desired_state <= state, "tasks do not travel back in time"
+                task.desired_state = state
+            case StartAt(_, at_ms):
+                task.start_after_ms = at_ms
+            case AdoptTask(_, spec_version):
+                assert task.spec_version <= spec_version, "versions only grow"
+                task.spec_version = spec_version
+                task.image_digests.update(digests_for(tx.view.services.get(task.service_id)))
+            case AllocateTask(_, addresses, home):
+                del task.addresses[:]
+                task.addresses.extend(addresses)
+                tx.reserve(sum(one.ByteSize() for one in addresses))
+                home.ask_in(task)
+                task.pending_reason = ""
+                _observe(task, TASK_STATE_PENDING, now_ms)
+            case SetPendingReason(_, reason):
+                task.pending_reason = reason
+                tx.reserve(len(reason))
+            case Evict(_, reason, at_once):
+                task.eviction.CopyFrom(Eviction(reason=reason, at_once=at_once))
+            case Nominate(_, node_id):
+                task.nominated_node_id = node_id
+            case EndTask(_, state, error):
+                task.status.error = error
+                _observe(task, state, now_ms)
+
+
+def _assign(tx: Editor, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
+    """Give a task its node; end it if a volume of it has come to be on another one."""
+    with tx.tasks.edit(task_id) as task:
+        assert task.node_id in {"", node_id}, "a task never moves"
+        if not claim(tx, task, node_id, ids):
+            task.desired_state = TASK_STATE_SHUTDOWN
+            return
+        task.node_id = node_id
+        task.pending_reason = ""
+        task.nominated_node_id = ""
+        _observe(task, TASK_STATE_ASSIGNED, now_ms)
+
+
+def _observe(task: Task, state: TaskState.ValueType, now_ms: int) -> None:
+    status = task.status
+    assert may_become(status.state, state), "states only grow, and an end is the end"
+    status.state, status.since_ms = state, now_ms

@@ -1,0 +1,82 @@
+"""Keeps the size of services as their use asks for. The decision is in core/orchestrator/autoscale.py.
+
+No control loop, for what tasks use is in no row: it is asked of their nodes, four times a
+minute, and forgotten with this time of leading. A new leader's first wish is the present size.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from swarmpy.core.model.service import size_of
+from swarmpy.core.model.task import counts_for_service
+from swarmpy.core.orchestrator.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
+from swarmpy.manager.brokers.measuring import Measuring, rates
+from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.duty import repeat
+from swarmpy.pb.dispatcher_pb2 import TaskUsage
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+log = structlog.get_logger()
+
+
+class Autoscaler:
+    """What it remembers, it remembers of services that are autoscaled alone."""
+
+    def __init__(self, seat: Seat, measuring: Measuring) -> None:
+        self._seat = seat
+        self._measuring = measuring
+        self._last: dict[str, TaskUsage] = {}
+        """The sample before, by task."""
+        self._wishes: dict[str, list[Wish]] = {}
+
+    async def run(self) -> None:
+        """Look over and over until cancelled."""
+        every_s = self._seat.settings.autoscale_every_s
+        await repeat(self.look, self._seat.clock, every_s, "not_autoscaled")
+
+    async def look(self) -> None:
+        """Ask what is used, and change the sizes that are due."""
+        uses = await self._measured()
+        services = _autoscaled(self._seat.store.view)
+        self._wishes = {service.id: self._with_newest(service, uses) for service in services}
+        if not services:
+            return
+
+        def write(tx: Editor) -> None:
+            for service in _autoscaled(tx.view):
+                wishes = self._wishes.get(service.id, [])
+                decision = decide(service, wishes, self._seat.now_ms)
+                perform(tx, decision.actions, self._seat.ids, self._seat.now_ms)
+
+        await self._seat.write(write)
+
+    def _tasks_of(self, service: Service) -> list[Task]:
+        return self._seat.store.view.tasks.by("service_id", service.id)
+
+    async def _measured(self) -> dict[str, Use]:
+        """Return what the running tasks of autoscaled services have used since the look before."""
+        tasks = [
+            task
+            for service in _autoscaled(self._seat.store.view)
+            for task in self._tasks_of(service)
+            if counts_for_service(task)
+        ]
+        before, self._last = self._last, await self._measuring.sample(tasks)
+        return dict(rates(before, self._last))
+
+    def _with_newest(self, service: Service, uses: dict[str, Use]) -> list[Wish]:
+        """Return the wishes that still count, and the one of now."""
+        now_ms = self._seat.now_ms
+        present = Wish(now_ms, size_of(service) or 0)
+        earlier = self._wishes.get(service.id, [present])
+        since_ms = now_ms - window_ms(service.spec.autoscale)
+        newest = wish(service, self._tasks_of(service), uses, now_ms)
+        return [*(one for one in earlier if one.at_ms >= since_ms), newest]
+
+
+def _autoscaled(view: View) -> list[Service]:
+    return [service for service in view.services if is_autoscaled(service)]

@@ -1,0 +1,79 @@
+"""Removes and reattaches volumes, as core/orchestrator/volume_life.py and core/allocator/volume_reattach.py decide."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import ClassVar
+
+from swarmpy.core.allocator.volume_reattach import owner_id, reconcile, stop_waiting
+from swarmpy.core.model.actions import IN_ORDER, Action, Decision
+from swarmpy.core.model.events import Tell
+from swarmpy.core.model.task import has_node
+from swarmpy.core.orchestrator.volume_life import decide
+from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.store.view import View
+from swarmpy.store.watch import RowChange
+
+
+class VolumeLoop(ControlLoop):
+    """One key per volume."""
+
+    tables: ClassVar[tuple[str, ...]] = ("volumes", "services", "tasks", "nodes")
+
+    def keys(self, view: View) -> Iterable[str]:
+        return [volume.id for volume in view.volumes]
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        view = self.store.view
+        match change.table:
+            case "volumes":
+                return [change.id]
+            case "services":
+                return [volume.id for volume in view.volumes.by("service_id", change.id)]
+            case "nodes":
+                indexes = ("node_id", "candidate_node_id")
+                return [row.id for index in indexes for row in view.volumes.by(index, change.id)]
+            case _:
+                return []
+
+    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+        volumes = self.store.view.volumes
+        waited_for = {
+            name: None
+            for _, _, _, new in changes
+            if new is not None and new.bound_by and not has_node(new)
+            for name in new.bound_by.split(", ")
+        }
+        rows = [row for name in waited_for for row in volumes.by("name", name)]
+        if any(change.new is None for change in changes):
+            rows += volumes.by("service_id", service_id)
+        return [row.id for row in rows]
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        volume = view.volumes.find(key)
+        if volume is None:
+            return IN_ORDER
+        nodes = {node_id for node_id in volume.node_ids if node_id in view.nodes}
+        service = view.services.find(volume.service_id)
+        tasks = view.tasks.by("service_id", volume.service_id) if volume.service_id else []
+        removal = decide(volume, nodes, service, tasks)
+        if removal.actions or volume.removing:
+            return removal
+        return Decision(tuple(_reattachment(view, volume, now_ms)))
+
+
+def _reattachment(view: View, volume: Volume, now_ms: int) -> Iterator[Action]:
+    owner = owner_id(volume)
+    if volume.confirmed_at_ms:
+        # The allocator may have bound a task to the previous owner while the volume moved.
+        yield from stop_waiting(volume, (task for task in view.tasks if task.node_id != owner))
+    if not volume.candidate_node_ids:
+        return
+    ids = (owner, *volume.candidate_node_ids)
+    nodes = {one: node for one in ids if (node := view.nodes.find(one)) is not None}
+    tasks = view.tasks.by("node_id", owner) if owner else []
+    recorded = {event.message for event in view.events.by("object_id", volume.id)}
+    for action in reconcile(volume, nodes, tasks, now_ms):
+        if not (isinstance(action, Tell) and action.event.message in recorded):
+            yield action

@@ -1,0 +1,201 @@
+"""Every session that is open, and who wakes them: the store's commits."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+
+from swarmpy.core.model.file_versions import family_of
+from swarmpy.errors import PermissionDenied, Unavailable, WrongState
+from swarmpy.manager.context import Seat
+from swarmpy.manager.dispatcher.assignments import held_as
+from swarmpy.manager.dispatcher.balancers import Balancers
+from swarmpy.manager.dispatcher.endpoint_drain import Leaving, stopped
+from swarmpy.manager.dispatcher.session import Session
+from swarmpy.pb.dispatcher_pb2 import ManagerMessage
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.rpc.peer import Peer
+from swarmpy.store.view import View
+from swarmpy.store.watch import Commit, RowChange, Watch, changes_of
+
+TABLES = (
+    "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",
+    "volumes", "routes", "network_policies", "stacks", "certificates",
+)  # fmt: skip
+FOR_ALL = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
+"""Tables that change seldom: every session looks when they do. Routers show certificates in secrets
+that no task of theirs refers to.
+"""
+QUIET = 0.05
+"""Of the time there is: with nothing written for so long, a burst is over. More tells agents later
+after the last commit; less tells many of them again and again while reports trickle in.
+"""
+
+
+class Roster:
+    """At most one session per node."""
+
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+        self._sessions: dict[str, Session] = {}
+        self.balancers = Balancers()
+        self._leaving = Leaving()
+        # The first session's first set must have the routes in it: without them a node would
+        # close every published port until the next diff.
+        self.balancers.follow(seat.store.view, [Commit(seat.store.index, resync=True)])
+
+    def __contains__(self, node_id: str) -> bool:
+        return node_id in self._sessions
+
+    @contextmanager
+    def opened(self, peer: Peer) -> Iterator[Session]:
+        """Count a session in for the length of a block; an older one of its node is ended."""
+        session = Session(peer.node_id, peer.role)
+        older = self._sessions.get(peer.node_id)
+        if older is not None:
+            older.leash.pull(WrongState(f"node {peer.node_id} opened another session"))
+        self._sessions[peer.node_id] = session
+        try:
+            yield session
+        finally:
+            if self._sessions.get(peer.node_id) is session:
+                del self._sessions[peer.node_id]
+
+    def ask(self, node_id: str, request: ManagerMessage) -> None:
+        """Send a log or exec request to a node's agent.
+
+        Raises:
+            Unavailable: its agent holds no session, or does not keep up.
+        """
+        session = self._sessions.get(node_id)
+        if session is None:
+            raise Unavailable(
+                f"node {node_id} is not connected",
+                remedy="see swarmpy node ls; it comes back when its daemon runs",
+            )
+        session.ask(request)
+
+    async def run(self) -> None:
+        """Follow the store until cancelled; commits close together are looked at together.
+
+        The more sessions that wakes, the longer, while more come: then each is told of several
+        tasks at once.
+        """
+        woken = 0
+        with self._seat.store.watching(TABLES) as watch:
+            while True:
+                await watch.ready()
+                woken = self.follow(await self._burst(watch, woken))
+
+    async def _burst(self, watch: Watch, woken: int) -> list[Commit]:
+        """Return commits when no more come, or when it is time; the last ones woke so many."""
+        clock, settings = self._seat.clock, self._seat.settings
+        each_s = settings.diff_delay_per_session_s
+        began_s, quiet_s, commits = clock.monotonic(), 0.0, watch.take()
+        while True:
+            await clock.sleep(settings.diff_delay_s)
+            goes_on = len(watch) or self._seat.store.is_writing
+            quiet_s = 0.0 if goes_on else quiet_s + settings.diff_delay_s
+            commits += watch.take()
+            due = min(len(self._sessions), sum(len(commit.changes) for commit in commits))
+            is_time = clock.monotonic() - began_s >= max(woken, due) * each_s
+            if is_time or quiet_s > QUIET * woken * each_s:
+                return commits
+
+    def follow(self, commits: Iterable[Commit]) -> int:
+        """Wake the sessions that these commits may concern; return how many."""
+        commits = list(commits)
+        if any(commit.resync or "nodes" in commit.by_table for commit in commits):
+            self._end_removed()
+        tasks, configs = changes_of(commits, "tasks"), changes_of(commits, "configs")
+        families = {family_of(new or old) for _, _, old, new in configs}
+        view = self._seat.store.view
+        concerned = self.balancers.follow(view, commits)
+        everybody = (
+            concerned.everybody or any(map(_concerns_all, commits)) or _are_awaited(view, families)
+        )
+        stopping = stopped(tasks)
+        keys = {("networks", network_id) for network_id in concerned.networks}
+        keys.update(held_as((change.id for change in configs if change.old), families))
+        woken: set[str] = set()
+        for change in tasks:
+            node_id = (change.new or change.old).node_id
+            if node_id in self._sessions:
+                woken.add(node_id)
+                self._sessions[node_id].changed(change.id)
+        for change in changes_of(commits, "nodes", "volumes"):
+            for node_id in _nodes_of(change) & self._sessions.keys():
+                woken.add(node_id)
+                self._sessions[node_id].refresh()
+        routers = set[str]()
+        for session in self._sessions.values():
+            if everybody or session.holds(keys):
+                session.refresh(awaited=bool(stopping))
+                routers.add(session.node_id)
+        if stopping:
+            routers |= self._out_of_touch()
+            now_s = self._seat.clock.monotonic()
+            self._leaving.begin(self.balancers.index, stopping, routers, now_s)
+            self._tell_left()
+        return len(woken | routers)
+
+    def routes_follow(self, node_id: str, index: int) -> None:
+        """Take in that a node's routes are as new as the store was at an index."""
+        self._leaving.follows(node_id, index)
+        self._tell_left()
+
+    def _tell_left(self) -> None:
+        for task in self._leaving.taken():
+            if (session := self._sessions.get(task.node_id)) is not None:
+                session.has_left(task.id)
+
+    def _out_of_touch(self) -> set[str]:
+        """Return the nodes that may route as they were told by another manager."""
+        return {
+            node.id
+            for node in self._seat.store.view.nodes
+            if node.id not in self._sessions and node.status.state == NODE_STATE_READY
+        }
+
+    def _end_removed(self) -> None:
+        for session in self._sessions.values():
+            if session.node_id not in self._seat.store.view.nodes:
+                session.leash.pull(
+                    PermissionDenied(
+                        f"node {session.node_id} was removed from this swarm",
+                        remedy="on that node: swarmpy leave",
+                    )
+                )
+
+
+def _concerns_all(commit: Commit) -> bool:
+    return (
+        commit.resync
+        or not FOR_ALL.isdisjoint(commit.by_table)
+        or any(_manages_otherwise(old, new) for _, _, old, new in commit.of({"nodes"}))
+    )
+
+
+def _are_awaited(view: View, families: Collection[str]) -> bool:
+    """Say whether tasks may have done without one of these configs: services name it, and it has
+    only its first version.
+    """
+    named = [*view.services.among("file", families), *view.revisions.among("file", families)]
+    return any(len(view.configs.by("family", name)) == 1 for name in named)
+
+
+def _nodes_of(change: RowChange) -> set[str]:
+    """Return the ids of the nodes that a change is about, or is of a volume of."""
+    if change.table == "nodes":
+        return {change.id}
+    return {node_id for row in filter(None, (change.old, change.new)) for node_id in row.node_ids}
+
+
+def _manages_otherwise(old: Node | None, new: Node | None) -> bool:
+    """Say whether agents find another list of managers from now on."""
+    managers = [
+        node.manager if node is not None and node.HasField("manager") else None
+        for node in (old, new)
+    ]
+    return managers[0] != managers[1]

@@ -1,0 +1,44 @@
+"""Pins what the tags of a service's images mean, by what the first node says that has them."""
+
+from __future__ import annotations
+
+from swarmpy.core.container.images import digests_for, pins_after
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+
+def pin(tx: Editor, task: Task) -> None:
+    """Pin what a task, a row that this transaction writes, says of its images; whoever follows it
+    in its slot then runs the same.
+    """
+    service = tx.services.find(task.service_id)
+    if service is None or task.status.image_digests.keys() <= task.image_digests.keys():
+        return
+    pins = pins_after(service, task)
+    if pins is not None:
+        with tx.services.edit(service.id) as edited:
+            edited.image_pins.CopyFrom(pins)
+        for row in tx.view.revisions.by("service_id", service.id):
+            if row.number == service.revision:
+                with tx.revisions.edit(row.id) as revision:
+                    revision.image_digests.update(pins.digests)
+        service = edited
+    if task.spec_version == service.spec_version:
+        task.image_digests.update(digests_for(service))
+
+
+def digests_of_revision(
+    view: View, service: Service, spec: ServiceSpec, number: int
+) -> dict[str, str]:
+    """Return the digests that `spec` ran in revision `number` of a service, or last before it.
+
+    Older releases recorded digests only in the revision that started the tasks.
+    """
+    rows = [
+        row
+        for row in view.revisions.by("service_id", service.id)
+        if row.number <= number and row.image_digests and row.spec.task == spec.task
+    ]
+    return dict(max(rows, key=lambda row: row.number).image_digests) if rows else {}

@@ -1,0 +1,155 @@
+"""Remembers what a stack was deployed as, so that it can return to any of it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from swarmpy.core.container.image_name import images_of
+from swarmpy.core.container.images import common_digests
+from swarmpy.core.stack.history import expired, has_same_manifest, index_of, recall, remember
+from swarmpy.core.stack.outcome import StackState, infer, is_open, judge
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.errors import NotFound
+from swarmpy.manager.auth.admission import ACTOR
+from swarmpy.manager.context import Seat
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUPERSEDED,
+    REVISION_OUTCOME_UNKNOWN,
+    Service,
+    Stack,
+    StackRevision,
+)
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+
+def revisions_of(view: View, stack_id: str) -> list[StackRevision]:
+    """Return what is remembered of a stack, the oldest first."""
+    rows = view.stack_revisions.by("stack_id", stack_id)
+    return sorted(rows, key=lambda row: row.number)
+
+
+def history(view: View, stack_id: str) -> list[StackRevision]:
+    """Return copies of `revisions_of`, with the failures that older releases did not record."""
+    services = [
+        (service, view.revisions.by("service_id", service.id))
+        for service in view.services.by("stack_id", stack_id)
+    ]
+    copies = []
+    for row in revisions_of(view, stack_id):
+        copy = StackRevision()
+        copy.CopyFrom(row)
+        if row.outcome == REVISION_OUTCOME_UNKNOWN:
+            verdict = infer(row, services)
+            copy.outcome, copy.outcome_message = verdict.outcome, verdict.message
+        copies.append(copy)
+    return copies
+
+
+def state_of(view: View, stack_id: str) -> StackState:
+    """Return what the outcome of a stack's newest revision depends on."""
+    services = view.services.by("stack_id", stack_id)
+    tasks = {service.id: view.tasks.by("service_id", service.id) for service in services}
+    node_ids = {task.node_id for rows in tasks.values() for task in rows}
+    nodes = {one: node for one in node_ids if (node := view.nodes.find(one)) is not None}
+    return StackState({service.spec.name: service for service in services}, tasks, nodes)
+
+
+def record(
+    seat: Seat, tx: Editor, stack: Stack, spec: StackSpec, planned: StackPlan, reason: str
+) -> None:
+    """Add a revision for the deployment that `tx` holds, unless it repeats the previous one.
+
+    The previous revision gets its final outcome, and old revisions are deleted.
+    """
+    revision = remember(spec, planned.config_ids, planned.secret_ids)
+    services = _deployed(tx, stack.id, spec, planned)
+    revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
+    revision.image_digests.update(common_digests(services))
+    before = history(tx.view, stack.id)
+    if before:
+        _close(tx.view, before[-1], seat.now_ms)
+        if _repeats(revision, before[-1], planned):
+            return
+    revision.id, revision.stack_id = seat.ids.new_id(), stack.id
+    revision.number, revision.reason = before[-1].number + 1 if before else 1, reason
+    revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
+    tx.stack_revisions.create(revision)
+    deleted = {row.id for row in expired([*before, revision])}
+    for row in before:
+        if row.id in deleted:
+            tx.stack_revisions.delete(row.id)
+        elif row != tx.view.stack_revisions.get(row.id):
+            with tx.stack_revisions.edit(row.id) as stored:
+                stored.CopyFrom(row)
+
+
+def _deployed(tx: Editor, stack_id: str, spec: StackSpec, planned: StackPlan) -> list[Service]:
+    """Return the services of the manifest as the transaction leaves them."""
+    names = {service.name for service in spec.services}
+    rows = (*tx.view.services.by("stack_id", stack_id), *planned.create_services)
+    found = (tx.services.find(row.id) for row in rows if row.spec.name in names)
+    return [row for row in found if row is not None]
+
+
+def _close(view: View, revision: StackRevision, now_ms: int) -> None:
+    """Complete a revision that is being replaced: its outcome, and digests that nodes reported."""
+    state = state_of(view, revision.stack_id)
+    if is_open(revision, now_ms):
+        verdict = judge(revision, state, now_ms, is_final=True)
+        revision.outcome, revision.outcome_message = verdict.outcome, verdict.message
+    if revision.outcome == REVISION_OUTCOME_FAILED:
+        return  # its services may have returned to other digests
+    # A service that was updated separately since may no longer run what this revision ran.
+    unchanged = [
+        row
+        for name, row in state.services.items()
+        if revision.spec_versions.get(name, row.spec_version) == row.spec_version
+    ]
+    images = {image for service in revision.spec.services for image in images_of(service.task)}
+    for image, digest in common_digests(unchanged).items():
+        if image in images and image not in revision.image_digests:
+            revision.image_digests[image] = digest
+
+
+def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -> bool:
+    """Return whether a deployment is no new revision. Another attempt at a bad revision is one."""
+    if not has_same_manifest(revision, last):
+        return False
+    is_bad = last.outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
+    changes_services = bool(planned.update_services or planned.create_services)
+    has_new_digests = revision.image_digests != last.image_digests
+    return not (changes_services and (is_bad or has_new_digests))
+
+
+def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:
+    """Return what a stack was deployed as, and the digests that its images had.
+
+    Raises:
+        NotFound: it is not remembered, or not whole.
+    """
+    for row in revisions_of(view, view.stacks.resolve(stack).id):
+        if row.number == number:
+            return recall(row, view.configs.find, view.secrets.find), row.image_digests
+    raise NotFound(
+        f"stack {stack!r} has no revision {number}", remedy=f"swarmpy stack history {stack}"
+    )
+
+
+def remembered(view: View, stack_id: str) -> frozenset[str]:
+    """Return the ids of the configs and secrets that a stack may return to."""
+    rows = view.stack_revisions.by("stack_id", stack_id)
+    return frozenset(file for row in rows for file in (*row.config_ids, *row.secret_ids))
+
+
+def index(view: View, stack_id: str) -> int:
+    """Return the number that names what a stack is now; that of one that is not there is 1."""
+    if view.stacks.find(stack_id) is None:
+        return 1
+    services = [row for row in view.services.by("stack_id", stack_id) if not row.cron_job_id]
+    cron_jobs = view.cron_jobs.by("stack_id", stack_id)
+    last = revisions_of(view, stack_id)[-1:]
+    return index_of(services, cron_jobs, last[0].number if last else 0)

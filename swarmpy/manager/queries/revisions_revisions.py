@@ -1,0 +1,55 @@
+"""Remembers what a service was asked to be, so that it can return to any of it."""
+
+from __future__ import annotations
+
+from swarmpy.core.container.images import digests_for, restored_pins, set_pins
+from swarmpy.core.model.service import in_present_size
+from swarmpy.ids import IdSource
+from swarmpy.manager.auth.admission import ACTOR
+from swarmpy.manager.queries.image_pins import digests_of_revision
+from swarmpy.pb.objects_pb2 import Revision, Service
+from swarmpy.store.transaction import Editor
+
+REVISIONS_KEPT = 10
+"""Past ones, beside the present one, unless the spec says another number.
+
+More make returning further possible, and cost a spec's size each, on every manager.
+"""
+
+
+def turn_back(tx: Editor, service: Service, number: int, reason: str, ids: IdSource) -> None:
+    """Make `service`, a row that this transaction writes, what it was at a revision, in the size
+    that it has now.
+    """
+    rows = tx.view.revisions.by("service_id", service.id)
+    spec = next(row.spec for row in rows if row.number == number)
+    pins = restored_pins(service, spec, digests_of_revision(tx.view, service, spec, number))
+    service.spec.CopyFrom(in_present_size(service, spec))
+    service.ClearField("previous_spec")
+    service.ClearField("previous_image_digests")
+    service.spec_version += 1
+    set_pins(service, pins)
+    service.ports_allocated = False
+    record(tx, service, reason, ids)
+    service.proven_revision = service.revision
+
+
+def record(tx: Editor, service: Service, reason: str, ids: IdSource) -> None:
+    """Add what `service`, a row that this transaction writes, is now; forget what is too old."""
+    service.revision += 1
+    tx.revisions.create(
+        Revision(
+            id=ids.new_id(),
+            service_id=service.id,
+            number=service.revision,
+            spec=service.spec,
+            reason=reason,
+            deployed_by=ACTOR.get(),
+            image_digests=digests_for(service),
+        )
+    )
+    has_own = service.spec.HasField("revisions_kept")
+    kept = service.spec.revisions_kept if has_own else REVISIONS_KEPT
+    for row in tx.view.revisions.by("service_id", service.id):
+        if row.number < service.revision - kept and row.number != service.proven_revision:
+            tx.revisions.delete(row.id)

@@ -1,0 +1,77 @@
+"""What is wrong with a route, by all that the managers know: its services, and its certificate."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.routes.status import asked_of, ports_of, troubles
+from swarmpy.core.validation.errors import Faults
+from swarmpy.errors import InvalidInput
+from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, KEY_KEY
+from swarmpy.pb.http_pb2 import RouteSpec
+from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
+from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
+from swarmpy.security.host_certificate import read_host_certificate
+from swarmpy.store.view import View
+
+
+def troubles_of(view: View, route: Route, now_s: float) -> list[str]:
+    """Return a sentence for each thing that is wrong with a route now."""
+
+    def ports(name: str) -> Collection[int | str] | None:
+        found: list[Service | LoadBalancer] = [
+            *view.load_balancers.by("name", name),
+            *view.services.by("name", name),
+        ]
+        return ports_of(found[0]) if found else None
+
+    rivals = {one.id: one for asked in asked_of(route) for one in view.routes.by("asked", asked)}
+    return [*troubles(route, rivals.values(), ports), *_of_certificate(view, route.spec, now_s)]
+
+
+def refuse_bad_certificates(view: View, spec: StackSpec, now_s: float) -> None:
+    """Raise InvalidInput, one line per fault. A secret that is not there yet may come later."""
+    faults = Faults()
+    coming = {secret.name: secret for secret in spec.secrets}
+    for route in spec.routes:
+        secret = coming.get(route.tls.secret) or _stored(view, route.tls.secret)
+        if secret is not None and (trouble := _of_secret(route, secret, now_s)) is not None:
+            what, remedy = trouble
+            faults.add(f"routes[{route.name}].tls.secret", what, "one for its hosts", remedy)
+    faults.raise_any()
+
+
+def _of_certificate(view: View, route: RouteSpec, now_s: float) -> Iterator[str]:
+    name = route.tls.secret
+    if name:
+        secret = _stored(view, name)
+        trouble = None if secret is None else _of_secret(route, secret, now_s)
+        if secret is None:
+            yield f"has no certificate: there is no secret {name}"
+        elif trouble is not None:
+            yield f"has no certificate: {trouble[0]}"
+    for host in dict.fromkeys(host.lower() for match in route.matches for host in match.hosts):
+        for row in view.certificates.by("host", host):
+            if row.error:
+                yield f"has no new certificate for {host}: {row.error}"
+
+
+def _stored(view: View, name: str) -> SecretSpec | None:
+    newest = newest_of(view.secrets.by("family", name)) if name else None
+    return None if newest is None else newest.spec
+
+
+def _of_secret(route: RouteSpec, secret: SecretSpec, now_s: float) -> tuple[str, str] | None:
+    """Return what is wrong with the certificate in a secret, and what to do."""
+    if not {CHAIN_KEY, KEY_KEY} <= secret.entries.keys():
+        return f"{secret.name} has no keys {CHAIN_KEY} and {KEY_KEY}", "give the secret both"
+    try:
+        found = read_host_certificate(secret.entries[CHAIN_KEY], secret.entries[KEY_KEY], now_s)
+    except InvalidInput as error:
+        return f"{secret.name}: {error.message}", error.remedy
+    for host in sorted({host for match in route.matches for host in match.hosts}):
+        if not found.covers(host):
+            names = ", ".join(found.names) or "nobody"
+            return f"{secret.name} has a certificate for {names}, not for {host}", "bring another"
+    return None

@@ -1,0 +1,27 @@
+"""Refuses operations that a node of the first release would not take part in."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.errors import WrongState
+from swarmpy.manager.events import name_of
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.types_pb2 import ProtocolVersions
+
+
+def is_upgraded(protocols: Iterable[ProtocolVersions]) -> bool:
+    """Return whether a node with these protocol versions is newer than the first release."""
+    return from_wire(protocols)[DISPATCHER].newest >= 2
+
+
+def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
+    """Raise WrongState unless all of `nodes` have reported dispatcher version 2 or later."""
+    old = sorted(name_of(node) for node in nodes if not is_upgraded(node.description.protocols))
+    if old:
+        raise WrongState(
+            f"cannot {operation}: these nodes run an older version or have never connected: "
+            + ", ".join(old),
+            remedy="upgrade and start them (docs/operations/upgrades.md), or remove them: swarmpy node rm",
+        )

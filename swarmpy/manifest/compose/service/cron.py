@@ -1,0 +1,86 @@
+"""Cron jobs: services that run when a schedule says so. It is written in one of these places.
+
+x-cron: "30 3 * * *"
+x-cron: {schedule: "30 3 * * *", time_zone: Europe/Berlin, concurrency: forbid}
+x-swarmpy: {cron: ...}                 (both forms)
+deploy: {schedule: "30 3 * * *"}
+deploy: {labels: {swarm.cronjob.enable: "true", ...}}     (see swarm_cronjob.py)
+"""
+
+from __future__ import annotations
+
+from swarmpy.manifest.compose.service.swarm_cronjob import labelled_cron, labelled_replicas
+from swarmpy.manifest.reader import EXTENSION, Reader
+from swarmpy.manifest.schedule import check_schedule
+from swarmpy.manifest.tree import Entry, Fields, Scalar
+from swarmpy.pb.specs_pb2 import (
+    CONCURRENCY_POLICY_ALLOW,
+    CONCURRENCY_POLICY_FORBID,
+    CONCURRENCY_POLICY_REPLACE,
+    CronJobSpec,
+    ServiceSpec,
+)
+
+POLICIES = {
+    "allow": CONCURRENCY_POLICY_ALLOW,
+    "forbid": CONCURRENCY_POLICY_FORBID,
+    "replace": CONCURRENCY_POLICY_REPLACE,
+}
+
+
+def cron_section(service: Reader) -> Reader | None:
+    """Return what is said about times, if this is a cron job."""
+    places = (
+        (service, "x-cron"),
+        (service.section(EXTENSION), "cron"),
+        (service.section("deploy"), "schedule"),
+    )
+    found = [(outer, key) for outer, key in places if outer is not None and outer.has(key)]
+    for outer, key in found[1:]:
+        outer.fault(key, f"is given, and {found[0][0].path_of(found[0][1])} too", remedy="keep one")
+    return _section(*found[0]) if found else labelled_cron(service)
+
+
+def _section(outer: Reader, key: str) -> Reader | None:
+    """Return the mapping under a key; a text stands for one with only a schedule."""
+    value = outer.value(key)
+    if not isinstance(value, Scalar):
+        return outer.section(key)
+    mapping = Fields(value.place, {"schedule": Entry(value.place, value)})
+    return Reader(mapping, outer.path_of(key), outer.problems)
+
+
+def make_job(service: Reader, spec: ServiceSpec) -> None:
+    """Make the spec one of a job: of as many tasks, or of one on each node."""
+    mode = spec.WhichOneof("mode")
+    if mode == "replicated":
+        replicas = spec.replicated.replicas or labelled_replicas(service)
+        spec.replicated_job.completions = replicas
+    elif mode == "global":
+        spec.global_job.SetInParent()
+
+
+def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSpec:
+    """Return the cron job, of which `spec`, but for its name, is each run."""
+    if service.has("ports"):
+        service.fault("ports", "is given for a cron job", remedy="remove it: its runs publish none")
+    cron_job = CronJobSpec(
+        name=spec.name,
+        labels=spec.labels,
+        schedule=cron.text("schedule"),
+        time_zone=cron.text("time_zone"),
+        concurrency_policy=cron.choice("concurrency", POLICIES, CONCURRENCY_POLICY_ALLOW),
+        suspend=cron.boolean("suspend"),
+    )
+    if cron.has("starting_deadline"):
+        cron_job.starting_deadline_s = cron.duration_s("starting_deadline")
+    if cron.has("successful_history"):
+        cron_job.successful_history = cron.integer("successful_history")
+    if cron.has("failed_history"):
+        cron_job.failed_history = cron.integer("failed_history")
+    check_schedule(cron, "schedule", cron_job.schedule, "")
+    check_schedule(cron, "time_zone", "@daily", cron_job.time_zone)
+    cron.done()
+    cron_job.job.CopyFrom(spec)
+    cron_job.job.ClearField("name")
+    return cron_job

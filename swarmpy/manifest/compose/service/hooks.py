@@ -1,0 +1,82 @@
+"""What runs before and beside a container: `pre_start`, `post_start` and `pre_stop`.
+
+Source: https://github.com/compose-spec/compose-spec/blob/main/05-services.md#post_start
+"""
+
+from __future__ import annotations
+
+import shlex
+
+from swarmpy.manifest.compose.merge import merge
+from swarmpy.manifest.compose.service.argv import read_argv
+from swarmpy.manifest.compose.service.pods import ReadContainer
+from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.tree import Entry, Fields, Scalar
+from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
+from swarmpy.pb.types_pb2 import ExecAction, Hook
+
+REFUSED = {
+    "privileged": "make the service itself privileged",
+    "user": "leave it out: commands run as the container's user",
+}
+OF_THE_SERVICE = frozenset(
+    {
+        "attach", "build", "container_name", "depends_on", "deploy", "develop", "expose",
+        "external_links", "healthcheck", "hostname", "links", "networks", "ports", "post_start",
+        "pre_start", "pre_stop", "profiles", "restart", "scale", "stdin_open", "tty", "x-swarmpy",
+    }
+)  # fmt: skip
+"""What containers before it do not take over."""
+
+
+def read_hooks(service: Reader, container: ContainerSpec) -> None:
+    """Fill in the commands that run in the container itself."""
+    for key in ("post_start", "pre_stop"):
+        lines = [
+            _command(Reader(item, path, service.problems)) for path, item in service.items(key)
+        ]
+        if len(lines) == 1 and lines[0][1] is None:
+            command = lines[0][0]
+        else:
+            command = [
+                "/bin/sh",
+                "-c",
+                " && ".join(line or shlex.join(argv) for argv, line in lines),
+            ]
+        if lines:
+            getattr(container, key).CopyFrom(Hook(exec=ExecAction(command=command)))
+
+
+def _command(hook: Reader) -> tuple[list[str], str | None]:
+    """Return a command, and a line for a shell where it needs one."""
+    argv = read_argv(hook, "command")
+    variables = [f"{key}={value or ''}" for key, value in hook.pairs("environment").items()]
+    directory = hook.text("working_dir")
+    hook.done(REFUSED)
+    if not argv:
+        hook.fault("command", "is missing", "a program and its arguments")
+    if not variables and not directory:
+        return argv, None
+    line = shlex.join(["env", *variables, *argv])
+    return argv, f"(cd {shlex.quote(directory)} && {line})" if directory else line
+
+
+def read_before(service: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
+    """Add the containers of `pre_start`. What one does not say, it takes over from the service."""
+    for number, (path, item) in enumerate(service.items("pre_start"), 1):
+        if not isinstance(item, Fields):
+            Reader(item, path, service.problems)  # which says so
+            continue
+        inherited = _inherited(service, task.containers[0].image)
+        reader = Reader(merge(inherited, item), path, service.problems)
+        if not reader.boolean("per_replica"):
+            what = "runs before each task: the swarm knows no first one"
+            service.problems.warn(item.place, path, what)
+        task.init_containers.append(read_container(f"pre-start-{number}", reader))
+        reader.done()
+
+
+def _inherited(service: Reader, image: str) -> Fields:
+    entries = {key: one for key, one in service.entries().items() if key not in OF_THE_SERVICE}
+    entries["image"] = Entry(service.place, Scalar(service.place, image, plain=False))
+    return Fields(service.place, entries)

@@ -1,0 +1,79 @@
+"""One service of a Compose file."""
+
+from __future__ import annotations
+
+from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.networks import read_attachments
+from swarmpy.manifest.compose.service.container import Surroundings, read_container
+from swarmpy.manifest.compose.service.cron import cron_section, make_job, read_cron_job
+from swarmpy.manifest.compose.service.dependencies import read_dependencies
+from swarmpy.manifest.compose.service.deploy import read_deploy
+from swarmpy.manifest.compose.service.extension import read_extension
+from swarmpy.manifest.compose.service.hooks import read_before, read_hooks
+from swarmpy.manifest.compose.service.limits import read_limits
+from swarmpy.manifest.compose.service.platform import read_platform
+from swarmpy.manifest.compose.service.ports import read_ports
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import (
+    ContainerSpec,
+    CronJobSpec,
+    EndpointSpec,
+    ServiceSpec,
+    TaskSpec,
+)
+
+REFUSED = {
+    "credential_spec": "remove it: it is for Windows",
+    "external_links": "join an external network that the other container is on",
+    "models": "run the model as a service, and name its address under environment",
+    "provider": "make with its own tool what this is to make, and name it as external",
+    "umask": "remove it: the engine has no such option",
+    "use_api_socket": "mount /var/run/docker.sock, if the service may rule its node",
+}
+WITHOUT_EFFECT = {
+    "attach": "swarmpy service logs shows what a service says",
+    "container_name": "tasks are named after their service and slot",
+    "cpu_count": "it is for Windows",
+    "cpu_percent": "it is for Windows",
+    "develop": "it is for `docker compose watch`",
+    "expose": "containers of one network reach each other on every port",
+    "isolation": "it is for Windows",
+    "mac_address": "each task's is made from its address",
+}
+
+
+def read_service(
+    name: str, service: Reader, around: Surroundings, context: Context
+) -> tuple[ServiceSpec, CronJobSpec | None]:
+    """Return the service, and the cron job whose runs it describes, if it is one."""
+
+    def container(key: str, one: Reader) -> ContainerSpec:
+        return read_container(key, one, around, context)
+
+    spec = ServiceSpec(
+        name=context.stored_name(name),
+        task=TaskSpec(
+            containers=[container(name, service)],
+            networks=read_attachments(service, around.networks, context),
+        ),
+        endpoint=EndpointSpec(ports=read_ports(service)),
+        depends_on=read_dependencies(
+            service, around.services.keys() - around.left_out.keys(), context
+        ),
+    )
+    if service.text("network_mode") == "none":
+        spec.task.containers[0].host.no_network = True
+    read_hooks(service, spec.task.containers[0])
+    read_before(service, spec.task, container)
+    read_deploy(service, spec)
+    read_limits(service, spec.task)
+    read_platform(service, spec.task.placement)
+    cron = cron_section(service)
+    if cron:
+        make_job(service, spec)
+    read_extension(service, spec, around.services, container)
+    for key in ("profiles", "volumes_from"):
+        service.value(key)  # read with the file as a whole
+    service.pass_over(WITHOUT_EFFECT)
+    service.done(REFUSED)
+    return spec, read_cron_job(service, cron, spec) if cron else None

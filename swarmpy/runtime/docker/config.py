@@ -1,0 +1,224 @@
+"""Turns a task into what the Docker Engine is asked to create. Pure; argv only, never a shell.
+
+Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+from math import ceil
+from typing import Any, TypeAlias
+
+from swarmpy.core.container.step import grace_of
+from swarmpy.core.model.protocol import protocol_word
+from swarmpy.core.model.requests import limits_of
+from swarmpy.errors import TaskRefused
+from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_BIND,
+    MOUNT_TYPE_TMPFS,
+    PUBLISH_MODE_HOST,
+    HealthCheck,
+    Mount,
+    PortConfig,
+    Resources,
+)
+from swarmpy.runtime.docker.device_config import device_settings
+from swarmpy.runtime.docker.host_config import host_settings
+from swarmpy.runtime.docker.network_config import endpoint_of, is_host, network_name
+from swarmpy.runtime.task_files import KeptFile
+
+Json: TypeAlias = dict[str, Any]
+
+NODE_LABEL = "swarmpy.node"
+TASK_LABEL = "swarmpy.task"
+SERVICE_LABEL = "swarmpy.service"
+SLOT_LABEL = "swarmpy.slot"
+PORTS_LABEL = "swarmpy.ports"
+IMAGE_LABEL = "swarmpy.image"
+DIGEST_LABEL = "swarmpy.digest"
+NANOSECONDS = 1_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerPlan:
+    """One container to create, and the networks to connect it to before it starts."""
+
+    name: str
+    body: Json
+    """Of POST /containers/create."""
+    further_networks: Mapping[str, Json]
+    """Network name -> endpoint settings. Older engines create with the first alone."""
+
+
+def plan_container(
+    task: Task,
+    networks: Mapping[str, Network],
+    files: Sequence[KeptFile],
+    node_id: str,
+    address: str,
+) -> ContainerPlan:
+    """Return the container of a task. `networks` are those it refers to, by id; `files` its
+    configs and secrets; its target ports are published on free ports of `address`.
+
+    Raises:
+        TaskRefused: the task has no container, or several.
+    """
+    if len(task.spec.containers) != 1:
+        raise TaskRefused("the docker runtime runs one container a task")
+    spec = task.spec.containers[0]
+    endpoints = _endpoints(task, networks)
+    on_host = any(is_host(network) for network in networks.values())
+    first = next(iter(endpoints), "none" if spec.host.no_network else "bridge")
+    body: Json = {
+        "Image": spec.image,
+        "Entrypoint": list(spec.command) or None,
+        "Cmd": list(spec.args) or None,
+        "Env": [
+            f"{key}={value}"
+            for key, value in sorted({**task.environment, **spec.environment}.items())
+        ],
+        "WorkingDir": spec.working_dir,
+        "User": spec.user,
+        "Tty": spec.tty,
+        "StopTimeout": ceil(grace_of(spec)),
+        "Labels": {**spec.labels, **_labels(task, node_id)},
+        "HostConfig": {
+            "NetworkMode": "host" if on_host else first,
+            "RestartPolicy": {"Name": "no"},
+            "Init": spec.init,
+            "ReadonlyRootfs": spec.read_only,
+            "CapAdd": list(spec.cap_add),
+            "CapDrop": list(spec.cap_drop),
+            "ExtraHosts": list(spec.extra_hosts),
+            "Binds": [_made_bind(mount) for mount in spec.mounts if mount.create],
+            "Mounts": [
+                *(_mount(mount) for mount in spec.mounts if not mount.create),
+                *map(_file_mount, files),
+            ],
+            **_limits(limits_of(task.spec, spec)),
+            **device_settings(spec),
+            **host_settings(spec),
+        },
+    }
+    if spec.stdin_open:
+        body["OpenStdin"], body["StdinOnce"] = True, spec.stdin_once
+    if spec.stop_signal:
+        body["StopSignal"] = spec.stop_signal
+    if spec.health_check.ListFields():
+        body["Healthcheck"] = _health_check(spec.health_check)
+    if on_host:
+        return ContainerPlan(container_name(task), body, {})
+    if not spec.host.uts:
+        body["Hostname"] = spec.hostname or task.hostname
+    if spec.host.domain:
+        body["Domainname"] = spec.host.domain
+    body["ExposedPorts"] = {port_key(port): {} for port in task.ports}
+    body["HostConfig"]["PortBindings"] = {
+        port_key(port): [_host_port(port, address)] for port in task.ports
+    }
+    if endpoints:
+        body["NetworkingConfig"] = {"EndpointsConfig": {first: endpoints.pop(first)}}
+    return ContainerPlan(container_name(task), body, endpoints)
+
+
+def _host_port(port: PortConfig, address: str) -> dict[str, str]:
+    """Return where a port answers on its node: at any free one, which other nodes are told of; or,
+    published by the host alone, at its number and every address, unless `address` is for this
+    machine alone.
+    """
+    if port.mode != PUBLISH_MODE_HOST:
+        return {"HostIp": address, "HostPort": ""}
+    everywhere = address if ip_address(address).is_loopback else ""
+    return {"HostIp": port.address or everywhere, "HostPort": str(port.published or "")}
+
+
+def container_name(task: Task) -> str:
+    """Return `<service>.<slot or node>.<task id>`, which people read in `docker ps`."""
+    return f"{task.service_name or 'task'}.{task.slot or task.node_id or 0}.{task.id}"
+
+
+def port_key(port: PortConfig) -> str:
+    """Return a port as the engine names it: "80/tcp"."""
+    return f"{port.target}/{protocol_word(port.protocol)}"
+
+
+def use_image(plan: ContainerPlan, spec: ContainerSpec, reference: str, digest: str) -> None:
+    """Let a plan make its container of `reference`, and remember what its image's name meant."""
+    plan.body["Image"] = reference
+    if digest:
+        plan.body["Labels"] |= {IMAGE_LABEL: spec.image, DIGEST_LABEL: digest}
+
+
+def _labels(task: Task, node_id: str) -> dict[str, str]:
+    return {
+        NODE_LABEL: node_id,
+        TASK_LABEL: task.id,
+        SERVICE_LABEL: task.service_name,
+        SLOT_LABEL: str(task.slot),
+        PORTS_LABEL: ",".join(map(port_key, task.ports)),
+    }
+
+
+def _endpoints(task: Task, networks: Mapping[str, Network]) -> dict[str, Json]:
+    """Return network name -> endpoint settings, in the order of the task's addresses."""
+    addresses: dict[str, NetworkAddress] = {one.network_id: one for one in task.addresses}
+    order = [*addresses, *(key for key in networks if key not in addresses)]
+    in_stack = [one.spec.name for one in networks.values() if one.stack_id]
+    return {
+        network_name(key): endpoint_of(
+            task.service_name, networks[key], addresses.get(key), in_stack
+        )
+        for key in order
+        if key in networks and not is_host(networks[key])
+    }
+
+
+def _limits(limits: Resources) -> Json:
+    """Return what bounds a container; 0 is without bound."""
+    bounds: Json = {"NanoCpus": limits.nano_cpus, "Memory": limits.memory_bytes}
+    return bounds | ({"PidsLimit": limits.pids} if limits.pids else {})
+
+
+def _made_bind(mount: Mount) -> str:
+    """Return a bind in the engine's old form, whose source it makes where it is missing."""
+    options = ["ro" if mount.read_only else "rw", *filter(None, [mount.propagation])]
+    return f"{mount.source}:{mount.target}:{','.join(options)}"
+
+
+def _mount(mount: Mount) -> Json:
+    body: Json = {"Target": mount.target, "ReadOnly": mount.read_only}
+    if mount.type == MOUNT_TYPE_TMPFS:
+        options = {"SizeBytes": mount.tmpfs_bytes, "Mode": mount.tmpfs_mode}
+        given = {key: value for key, value in options.items() if value}
+        return {**body, "Type": "tmpfs"} | ({"TmpfsOptions": given} if given else {})
+    if mount.type == MOUNT_TYPE_BIND:
+        body |= {"Type": "bind", "Source": mount.source}
+        return body | (
+            {"BindOptions": {"Propagation": mount.propagation}} if mount.propagation else {}
+        )
+    body |= {"Type": "volume", "Source": mount.source}
+    return body | ({"VolumeOptions": {"NoCopy": True}} if mount.no_copy else {})
+
+
+def _file_mount(file: KeptFile) -> Json:
+    return {"Type": "bind", "Source": str(file.path), "Target": file.target, "ReadOnly": True}
+
+
+def _health_check(check: HealthCheck) -> Json:
+    """Return a check in nanoseconds; 0 leaves a duration to the image, then to the engine."""
+    return {
+        "Test": list(check.test),
+        "Interval": _nanoseconds(check.interval_s),
+        "Timeout": _nanoseconds(check.timeout_s),
+        "Retries": check.retries,
+        "StartPeriod": _nanoseconds(check.start_period_s),
+        "StartInterval": _nanoseconds(check.start_interval_s),
+    }
+
+
+def _nanoseconds(seconds: float) -> int:
+    return round(seconds * NANOSECONDS)

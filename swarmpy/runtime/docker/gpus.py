@@ -1,0 +1,99 @@
+"""Gives each container GPUs of its own.
+
+An engine gives the first N to whoever asks for N, so two that ask for one would share it. The
+scheduler has seen to it that there are enough; which ones a container has, its label says.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from itertools import count, islice
+
+from swarmpy.core.container.devices import GPU
+from swarmpy.core.model.pod import SANDBOX
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, ContainerPlan, Json
+from swarmpy.runtime.docker.pods import CONTAINER_LABEL
+
+GPUS_LABEL = "swarmpy.gpus"
+"""The numbers of those that a container has: "0,2"."""
+BY_NAME = "cdi"
+"""The driver that knows devices by names alone: it refuses a number of them."""
+
+IDLE = {"created", "exited", "dead"}
+
+
+class Gpus:
+    """The GPUs of one engine's machine."""
+
+    def __init__(self, engine: Engine, node_id: str) -> None:
+        self._engine = engine
+        self._node_id = node_id
+        self._choosing = asyncio.Lock()
+
+    @asynccontextmanager
+    async def chosen(
+        self, task: Task, name: str, plan: ContainerPlan
+    ) -> AsyncIterator[ContainerPlan]:
+        """Give the plan with GPUs that are free until the block ends: make the container in it."""
+        if not any(map(_is_for_gpus, plan.body["HostConfig"].get("DeviceRequests", ()))):
+            yield plan
+            return
+        filters = {"label": [f"{NODE_LABEL}={self._node_id}"]}
+        async with self._choosing:
+            there: list[Json] = await self._engine.ask(
+                "list containers", lambda client: client.containers(all=True, filters=filters)
+            )
+            yield with_gpus(plan, taken(there, task, name))
+
+
+def with_gpus(plan: ContainerPlan, not_these: Collection[str]) -> ContainerPlan:
+    """Return the plan with the first free GPUs in the place of how many it asks for."""
+    free = (number for number in map(str, count()) if number not in not_these)
+    requests = [
+        {**one, "Count": 0, "DeviceIDs": list(islice(free, one["Count"]))}
+        if _is_counted(one)
+        else one
+        for one in plan.body["HostConfig"]["DeviceRequests"]
+    ]
+    has = [number for one in filter(_is_for_gpus, requests) for number in one["DeviceIDs"] or ()]
+    host = {**plan.body["HostConfig"], "DeviceRequests": requests}
+    labels = {**plan.body["Labels"], GPUS_LABEL: ",".join(has)}
+    return replace(plan, body={**plan.body, "HostConfig": host, "Labels": labels})
+
+
+def taken(there: Iterable[Json], task: Task, name: str) -> set[str]:
+    """Return the GPUs that a new container of a task cannot have; `there` are the engine's.
+
+    A task keeps its own from when its container is made, or its pod's sandbox, until nothing of it
+    runs: a container may be restarted in place. Init containers run before the others of their
+    pod, so these share.
+    """
+    inits = {one.name for one in task.spec.init_containers}
+    alive = {one["Labels"].get(TASK_LABEL) for one in there if _is_alive(one)}
+    found: set[str] = set()
+    for labels in (one["Labels"] for one in there):
+        if labels.get(TASK_LABEL) == task.id:
+            is_in_the_way = inits.isdisjoint({name, labels.get(CONTAINER_LABEL)})
+        else:
+            is_in_the_way = labels.get(TASK_LABEL) in alive
+        if is_in_the_way:
+            found.update(labels.get(GPUS_LABEL, "").split(","))
+    return found
+
+
+def _is_alive(one: Json) -> bool:
+    is_first = one["Labels"].get(CONTAINER_LABEL, "") in {"", SANDBOX}
+    return one["State"] not in IDLE or (one["State"] == "created" and is_first)
+
+
+def _is_for_gpus(request: Json) -> bool:
+    return any(GPU in together for together in request["Capabilities"])
+
+
+def _is_counted(request: Json) -> bool:
+    return _is_for_gpus(request) and request["Count"] > 0 and request["Driver"] != BY_NAME

@@ -1,0 +1,258 @@
+"""Brings images to the engine, and says which digest a tag meant there.
+
+A task does not contact a registry for an image that is present, unless its pull policy says so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any
+
+import structlog
+from docker import APIClient
+from docker.errors import APIError, ImageNotFound
+from docker.utils import parse_repository_tag
+from requests.exceptions import Timeout
+
+from swarmpy.core.container.image_name import DOCKER_HUB, pinned, registry_of, repository_of
+from swarmpy.core.model.pod import PAUSE_IMAGE
+from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
+from swarmpy.pb.objects_pb2 import RegistryCredential
+from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.pause_image import PROGRAM, image_tar
+from swarmpy.runtime.docker.pull_progress import PullProgress
+from swarmpy.runtime.go_names import go_architecture
+
+log = structlog.get_logger()
+
+MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
+HUB_ADDRESS = "https://index.docker.io/v1/"
+LOOKUP_TIMEOUT_S = 5
+"""Limit for one registry lookup; an engine waits much longer for a registry that is silent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """One that the engine has."""
+
+    reference: str
+    """What to make a container of."""
+    digest: str
+    """"sha256:..." at its registry; empty for one that came from none."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Pull:
+    done: Future[None]
+    progress: PullProgress
+
+
+class Images:
+    """Pulls each image once, however many tasks ask for it meanwhile."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._pulls: dict[str, _Pull] = {}
+        """Image -> the pull under way. Only the event loop's thread uses it."""
+        self._waiting: dict[str, _Pull] = {}
+        """Task -> the pull that it waits for."""
+
+    async def bring(
+        self,
+        task_id: str,
+        spec: ContainerSpec,
+        digests: Mapping[str, str],
+        registries: Mapping[str, RegistryCredential],
+    ) -> Image:
+        """Return the image of a container once the engine has it. Who is cancelled meanwhile
+        stops no pull. `digests` say what is to be run for a tag.
+
+        Raises:
+            ImageMissing: the engine cannot get it, or is not to; says why in the engine's words.
+            EngineUnavailable: the engine does not answer.
+        """
+        if spec.image == PAUSE_IMAGE:
+            await self._engine.change("make the image that pauses", make_pause_image)
+        reference = pinned(spec.image, digests)
+        if spec.pull_policy != PULL_POLICY_ALWAYS:
+            found = await self._find(reference)
+            if found is not None:
+                return found
+            if spec.pull_policy == PULL_POLICY_NEVER:
+                raise ImageMissing(
+                    f"no image {reference} here, and its pull policy is never",
+                    remedy=f"docker pull {reference} on this node, or change the policy",
+                )
+        await self._pulled(task_id, reference, registries.get(registry_of(reference)))
+        found = await self._find(reference)
+        if found is None:
+            raise EngineUnavailable(f"image {reference} was pulled and is gone again")
+        return found
+
+    def progress(self, task_id: str) -> str:
+        """Return how far the pull is that a task waits for; "" when it waits for none."""
+        pull = self._waiting.get(task_id)
+        return "" if pull is None else pull.progress.words()
+
+    async def _find(self, reference: str) -> Image | None:
+        found = await self._engine.ask("inspect an image", lambda c: _inspect(c, reference))
+        if found is None:
+            return None
+        return Image(reference, _digest(reference, found.get("RepoDigests") or ()))
+
+    async def _pulled(
+        self, task_id: str, reference: str, credential: RegistryCredential | None
+    ) -> None:
+        pull = self._pulls.get(reference)
+        if pull is None:
+            log.info("image_pull", image=reference, login=credential is not None)
+            progress = PullProgress()
+            done = self._engine.submit(
+                self._engine.pulls,
+                f"pull {reference}",
+                _pull(reference, credential, progress.note),
+                ImageMissing,
+            )
+            pull = self._pulls[reference] = _Pull(done, progress)
+        self._waiting[task_id] = pull
+        try:
+            await asyncio.shield(asyncio.wrap_future(pull.done))
+        finally:
+            self._waiting.pop(task_id, None)
+            if pull.done.done() and self._pulls.get(reference) is pull:
+                del self._pulls[reference]
+
+
+class DockerImageResolver:
+    """Implements `seams.ImageResolver` with the engine's distribution endpoint, so that the
+    engine's proxy, certificate and insecure-registry settings apply.
+
+    It has its own connection and threads: a slow registry does not delay container operations.
+    """
+
+    def __init__(self, docker_host: str | None) -> None:
+        self._engine = Engine(docker_host)
+
+    async def is_local_only(self, image: str) -> bool:
+        # Not in the pool of the lookups, which a silent registry can fill.
+        inspected = self._engine.submit(
+            self._engine.pulls, "inspect an image", lambda client: _inspect(client, image)
+        )
+        found = await asyncio.wrap_future(inspected)
+        return found is not None and not _digest(image, found.get("RepoDigests") or ())
+
+    async def digest(self, image: str, credential: RegistryCredential | None) -> str:
+        def look_up(client: APIClient) -> str:
+            client.timeout = LOOKUP_TIMEOUT_S
+            login = None if credential is None else _login(credential)
+            try:
+                found = client.inspect_distribution(image, auth_config=login)  # type: ignore[no-untyped-call]
+            except Timeout:
+                raise ImageMissing(
+                    f"{registry_of(image)} did not answer within {LOOKUP_TIMEOUT_S} s"
+                ) from None
+            except APIError as error:
+                raise ImageMissing(" ".join(str(error.explanation or error).split())) from error
+            return str(found["Descriptor"]["digest"])
+
+        return await self._engine.ask(f"look up {image}", look_up)
+
+    def close(self) -> None:
+        self._engine.close()
+
+
+def make_pause_image(client: APIClient) -> None:
+    """Make the sandbox's image unless it is here: somebody may have pruned it.
+
+    Raises:
+        TaskRefused: there is no program for this kind of machine.
+    """
+    if client.images(PAUSE_IMAGE):
+        return
+    architecture = go_architecture(client.info()["Architecture"])
+    if architecture not in MACHINES:
+        raise TaskRefused(
+            f"pods need a machine of {' or '.join(MACHINES)}, and this is {architecture}",
+            remedy="run this task on another node: constrain node.platform.arch",
+        )
+    name, _, tag = PAUSE_IMAGE.partition(":")
+    client.import_image_from_data(
+        image_tar(MACHINES[architecture]),
+        repository=name,
+        tag=tag,
+        changes=[f'ENTRYPOINT ["/{PROGRAM}"]'],
+    )
+
+
+def _inspect(client: APIClient, reference: str) -> dict[str, Any] | None:
+    try:
+        found: dict[str, Any] = client.inspect_image(reference)  # type: ignore[no-untyped-call]
+    except ImageNotFound:
+        return None
+    return found
+
+
+def _pull(
+    reference: str,
+    credential: RegistryCredential | None,
+    note: Callable[[Mapping[str, Any]], None],
+) -> Callable[[APIClient], None]:
+    """Return the call that pulls."""
+
+    def pull(client: APIClient) -> None:
+        repository, tag = parse_repository_tag(reference)
+        login = None if credential is None else _login(credential)
+        try:
+            for event in client.pull(
+                repository, tag or "latest", stream=True, decode=True, auth_config=login
+            ):
+                if "error" in event:
+                    raise _missing(reference, str(event["error"]), credential)
+                note(event)
+        except APIError as error:
+            raise _missing(reference, str(error.explanation or error), credential) from error
+
+    return pull
+
+
+def _login(credential: RegistryCredential) -> dict[str, str]:
+    """Return what the engine is given as X-Registry-Auth."""
+    name = credential.registry
+    return {
+        "username": credential.username,
+        "password": credential.password.decode(),
+        "serveraddress": HUB_ADDRESS if name == DOCKER_HUB else name,
+    }
+
+
+def _missing(image: str, words: str, credential: RegistryCredential | None) -> ImageMissing:
+    registry = registry_of(image)
+    remedy = f"check the name; or swarmpy registry login {registry}, where it asks for that; "
+    if credential is not None:
+        remedy = f"check the name, and that {credential.username} may have it at {registry}; "
+    return ImageMissing(
+        f"no image {image} here, and it cannot be pulled: {words}",
+        remedy=f"{remedy}or docker pull {image} on this node",
+    )
+
+
+def _digest(reference: str, repo_digests: Any) -> str:
+    """Return the digest that an image has in the repository it is named after."""
+    if "@" in reference:
+        return reference.partition("@")[2]
+    wanted = _short(repository_of(reference))
+    for one in repo_digests:
+        repository, _, digest = str(one).partition("@")
+        if _short(repository) == wanted:
+            return digest
+    return ""
+
+
+def _short(repository: str) -> str:
+    """Return a repository's name as engines shorten it."""
+    return repository.removeprefix(f"{DOCKER_HUB}/").removeprefix("library/")

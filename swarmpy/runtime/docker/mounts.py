@@ -1,0 +1,39 @@
+"""Finds running containers that use the same volume or host path as a task of their slot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from docker import APIClient
+
+from swarmpy.core.container.mount_conflicts import MountConflict, shared_source, slots_overlap
+from swarmpy.runtime.docker.config import NODE_LABEL, SERVICE_LABEL, SLOT_LABEL, TASK_LABEL, Json
+
+
+def find_mount_conflicts(client: APIClient, own: list[Json]) -> list[MountConflict]:
+    """Return the conflicts of a task, given its inspected containers.
+
+    The engine is queried without a node filter, to include containers of a previous node id.
+    """
+    labels = own[0]["Config"]["Labels"]
+    sources = {source for container in own for source in _sources(container["Mounts"])}
+    filters = {"label": [f"{SERVICE_LABEL}={labels[SERVICE_LABEL]}", TASK_LABEL, SLOT_LABEL]}
+    conflicts = []
+    for other in client.containers(filters=filters):
+        theirs = other["Labels"]
+        if theirs[TASK_LABEL] == labels[TASK_LABEL]:
+            continue
+        if not slots_overlap(int(labels[SLOT_LABEL]), int(theirs[SLOT_LABEL])):
+            continue
+        if source := shared_source(sources, set(_sources(other["Mounts"]))):
+            node_id = theirs.get(NODE_LABEL, "")
+            conflicts.append(MountConflict(theirs[TASK_LABEL], node_id, other["Id"], source))
+    return conflicts
+
+
+def _sources(mounts: Iterable[Json] | None) -> Iterator[str]:
+    for mount in mounts or ():
+        if mount["Type"] == "volume":
+            yield mount["Name"]
+        elif mount["Type"] == "bind":
+            yield mount["Source"]

@@ -1,0 +1,313 @@
+"""Keeps one bridge network of the engine for each of the swarm's networks that tasks here use.
+
+Several nodes may share one engine; they then share its networks. So a network is removed only
+when no container is attached to it, running or not.
+
+The exception is a network whose subnet is needed for a new one. Managers reuse a subnet when all
+its tasks have ended or their node is down, but the containers of those tasks can still be
+stopping, and exited ones are kept for their logs. The former are waited for, the latter ignored.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from functools import partial
+
+import structlog
+from docker import APIClient
+from docker.errors import APIError, NotFound
+from docker.utils import version_gte
+
+from swarmpy.core.allocator.subnets import overlap
+from swarmpy.errors import TaskRefused
+from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.config import NODE_LABEL, ContainerPlan, Json
+from swarmpy.runtime.docker.named_plan import served_on, with_names
+from swarmpy.runtime.docker.network_config import (
+    BRIDGE_OPTION,
+    NETWORK_LABEL,
+    PREFIX,
+    is_host,
+    network_body,
+    network_name,
+)
+
+log = structlog.get_logger()
+
+ATTEMPTS = 5
+"""When no network of the swarm holds the subnet: another node may be creating the same one."""
+ATTEMPTS_WHILE_USED = 75
+"""For 15 s, when containers of another node hold the subnet."""
+PAUSE_S = 0.2
+UNKNOWN = Bridge("", 0)
+
+
+class _Subnet(Enum):
+    """What an attempt to free a subnet found."""
+
+    NOT_OURS = auto()
+    FREED = auto()
+    USED_BY_THIS_NODE = auto()
+    USED_BY_OTHERS = auto()
+
+
+class Networks:
+    def __init__(
+        self, engine: Engine, node_id: str, clock: Clock, names: NameServer | None = None
+    ) -> None:
+        self._engine = engine
+        self._node_id = node_id
+        self._clock = clock
+        self._names = names
+        self._made: set[str] = set()
+        """Ids of the networks that are known to be there."""
+        self._brought: dict[str, tuple[Network, Bridge | None]] = {}
+        """Each that was ever brought, by its name at the engine."""
+
+        self._waiting: dict[str, str] = {}
+        """Task id -> the subnet that it waits for, as a message."""
+
+    def progress(self, task_id: str) -> str:
+        """Return why a task waits for one of its networks, or ""."""
+        return self._waiting.get(task_id, "")
+
+    async def bring(
+        self, network: Network, bridge: Bridge | None = None, task_id: str = ""
+    ) -> None:
+        """Return when the engine has the network, on a bridge that is there or on its own.
+
+        For a task that is being prepared, `task_id`, there is no time limit while this node's own
+        containers hold the subnet: its agent is stopping them.
+
+        Raises:
+            TaskRefused: the engine refuses it, e.g. another network has the subnet.
+            EngineUnavailable: the engine does not answer.
+        """
+        if network.id in self._made or is_host(network):
+            return
+        self._brought[network_name(network.id)] = network, bridge
+        what = f"make network {network.spec.name}"
+        held = " or ".join(_subnets_of(network))
+        free = partial(_free_subnets, wanted=network, bridge=bridge, node_id=self._node_id)
+        found: Counter[_Subnet] = Counter()
+        while not await self._engine.change(what, lambda client: _make(client, network, bridge)):
+            contested = found.total() - (found[_Subnet.USED_BY_THIS_NODE] if task_id else 0)
+            if found[_Subnet.NOT_OURS] >= ATTEMPTS or contested >= ATTEMPTS_WHILE_USED:
+                raise TaskRefused(
+                    f"could not {what}: another network of this engine holds {held}",
+                    remedy="docker network ls, and remove it, or give the network another subnet",
+                )
+            await self._clock.sleep(PAUSE_S)
+            outcome = await self._engine.ask(what, free)
+            found[outcome] += 1
+            if outcome is _Subnet.FREED:
+                self.forget()
+            elif task_id and outcome is not _Subnet.NOT_OURS:
+                self._waiting[task_id] = f"waiting for the previous network on {held} to be unused"
+        self._made.add(network.id)
+
+    async def bring_all(self, task_id: str, needs: Dependencies) -> None:
+        """Bring all that a task refers to."""
+        try:
+            for network in needs.networks.values():
+                await self.bring(network, needs.bridges.get(network.id), task_id)
+        finally:
+            self._waiting.pop(task_id, None)
+
+    async def named(
+        self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
+    ) -> ContainerPlan:
+        """Return a plan whose container asks our name server, where it answers. The networks must
+        have been brought.
+        """
+        return with_names(plan, task, await served_on(self._names, networks))
+
+    async def bring_back(self, names: Iterable[str]) -> bool:
+        """Make those anew that are gone, and tell whether any was.
+
+        A node that shares the engine may remove a network just before it is used.
+        """
+        self.forget()
+        wanted = [self._brought[name] for name in names if name in self._brought]
+        what = "look for networks"
+        gone = [
+            (network, bridge)
+            for network, bridge in wanted
+            if not await self._engine.ask(what, partial(_is_there, network=network))
+        ]
+        for network, bridge in gone:
+            await self.bring(network, bridge)
+        return bool(gone)
+
+    def forget(self) -> None:
+        """Look for every network again when it is needed next."""
+        self._made.clear()
+
+    async def leave(self, inspected: Iterable[Json | None]) -> None:
+        """Remove those networks of containers that are gone which are on a bridge of somebody
+        else's, who may now remove it; unless another container is attached.
+        """
+        for name in {
+            name for one in inspected if one for name in one["NetworkSettings"]["Networks"]
+        }:
+            _, bridge = self._brought.get(name, (None, UNKNOWN))
+            if name.startswith(PREFIX) and bridge is not None:
+                await self._engine.ask("leave a network", partial(_leave, name=name))
+                self.forget()
+
+    async def remove_unused(self) -> None:
+        """Remove the swarm's networks that no container is attached to."""
+        self.forget()
+        await self._engine.ask("remove unused networks", _remove_unused)
+
+
+def takes_all_networks(client: APIClient) -> bool:
+    """Say whether containers are created with all of theirs, as from engine 25 on.
+
+    There they must be: the MAC address of a network that is connected later is forgotten.
+    """
+    return version_gte(client.api_version, "1.44")
+
+
+def connect(client: APIClient, container_id: str, further_networks: dict[str, Json]) -> None:
+    """Connect a container to networks beyond its first; those it has already stay."""
+    if takes_all_networks(client):
+        return
+    for name, endpoint in further_networks.items():
+        with contextlib.suppress(_AlreadyThere):
+            _connect(client, container_id, name, endpoint)
+
+
+class _AlreadyThere(Exception):
+    """Two did the same at once; it is done."""
+
+
+def _connect(client: APIClient, container_id: str, name: str, endpoint: Json) -> None:
+    try:
+        client.connect_container_to_network(
+            container_id,
+            name,
+            aliases=endpoint["Aliases"],
+            ipv4_address=endpoint.get("IPAMConfig", {}).get("IPv4Address"),
+            ipv6_address=endpoint.get("IPAMConfig", {}).get("IPv6Address"),
+        )
+    except APIError as error:
+        if "already exists in network" in str(error.explanation):
+            raise _AlreadyThere from error
+        raise
+
+
+def _make(client: APIClient, network: Network, bridge: Bridge | None) -> bool:
+    """Create the network unless it is there; False when something else holds its subnet, or its
+    bridge.
+    """
+    there = _inspect(client, network_name(network.id))
+    if there is not None:
+        return bridge is None or _bridge_of(there) == bridge.name
+    try:
+        _create(client, network, bridge)
+    except APIError as error:
+        words = str(error.explanation)
+        if not any(why in words for why in ("overlaps", "already exists", "same bridge name")):
+            raise
+        return _is_there(client, network)
+    return True
+
+
+def _inspect(client: APIClient, name: str) -> Json | None:
+    try:
+        found: Json = client.inspect_network(name)
+    except NotFound:
+        return None
+    return found
+
+
+def _is_there(client: APIClient, network: Network) -> bool:
+    return _inspect(client, network_name(network.id)) is not None
+
+
+def _bridge_of(inspected: Json) -> str:
+    """Return the bridge of others that a network is on; "" when the engine made it."""
+    return str((inspected.get("Options") or {}).get(BRIDGE_OPTION, ""))
+
+
+def _leave(client: APIClient, name: str) -> None:
+    there = _inspect(client, name)
+    if there is not None and _bridge_of(there):
+        _remove_unless_used(client, there)
+
+
+def _create(client: APIClient, network: Network, bridge: Bridge | None) -> None:
+    body = network_body(network, bridge)
+    client.create_network(
+        body["Name"],
+        driver=body["Driver"],
+        options=body.get("Options"),
+        ipam=body.get("IPAM"),
+        check_duplicate=body["CheckDuplicate"],
+        internal=body["Internal"],
+        enable_ipv6=body.get("EnableIPv6", False),
+        labels=body["Labels"],
+    )
+    log.info("network_made", network=network.spec.name, name=body["Name"], subnet=network.subnet)
+
+
+def _subnets_of(network: Network) -> list[str]:
+    return [one for one in (network.subnet, network.ipv6_subnet) if one]
+
+
+def _free_subnets(
+    client: APIClient, wanted: Network, bridge: Bridge | None, node_id: str
+) -> _Subnet:
+    """Remove the swarm's networks that overlap with `wanted`, unless a container needs them."""
+    outcome = _Subnet.NOT_OURS
+    for network in client.networks(filters={"label": NETWORK_LABEL}):
+        held = [config["Subnet"] for config in network["IPAM"]["Config"] or ()]
+        if not any(overlap(one, other) for one in _subnets_of(wanted) for other in held):
+            continue
+        if network["Name"] == network_name(wanted.id):
+            if bridge is None or _bridge_of(network) == bridge.name:
+                continue  # another task has just created it
+            if _attached(client, network):
+                return _Subnet.USED_BY_OTHERS
+        users = [one for one in _attached(client, network) if _needs_network(one, node_id)]
+        if users:
+            are_own = all(one["Labels"].get(NODE_LABEL) == node_id for one in users)
+            return _Subnet.USED_BY_THIS_NODE if are_own else _Subnet.USED_BY_OTHERS
+        _remove(client, network)
+        outcome = _Subnet.FREED
+    return outcome
+
+
+def _needs_network(container: Json, node_id: str) -> bool:
+    """A container that was never started may be about to, if another node created it."""
+    if container["State"] == "created":
+        return bool(container["Labels"].get(NODE_LABEL) != node_id)
+    return container["State"] not in {"exited", "dead"}
+
+
+def _remove_unused(client: APIClient) -> None:
+    """Remove the swarm's networks without containers."""
+    for network in client.networks(filters={"label": NETWORK_LABEL}):
+        _remove_unless_used(client, network)
+
+
+def _remove_unless_used(client: APIClient, network: Json) -> None:
+    if not _attached(client, network):
+        _remove(client, network)
+
+
+def _attached(client: APIClient, network: Json) -> list[Json]:
+    # By name: a container that was never started knows no network's id yet.
+    found: list[Json] = client.containers(all=True, filters={"network": network["Name"]})
+    return found
+
+
+def _remove(client: APIClient, network: Json) -> None:
+    with contextlib.suppress(APIError):  # somebody has just begun to use it
+        client.remove_network(network["Id"])
