@@ -12,8 +12,7 @@ from collections.abc import Callable, Sequence
 
 from bench.ingress.ours import running
 from bench.process_usage import rss_mb
-from swarmpy.core.routes.matcher import Matcher
-from swarmpy.core.routes.rule import rules_of
+from swarmpy.core.routes.matcher import Matcher, rules_of
 from swarmpy.core.routes.table import IngressTable, Tables
 from swarmpy.daemon.gc_tuning import look_seldom
 from swarmpy.ingress.http_router import HttpRouter

@@ -23,8 +23,7 @@ from swarmpy.agent.network.overlays import Overlays
 from swarmpy.agent.network.routes import Routes
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.reporter import Reporter
-from swarmpy.agent.session import Parts, Session
-from swarmpy.agent.session_state import SessionState
+from swarmpy.agent.session import Parts, Session, SessionState
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
 from swarmpy.agent.tasks.checkpoint import LocalTasks

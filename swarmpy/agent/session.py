@@ -1,11 +1,15 @@
-"""One conversation with a manager: from Hello until either side ends it."""
+"""One conversation with a manager: from Hello until either side ends it.
+
+Records whether the agent has a session with the leader and, if not, why.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import structlog
 
@@ -14,9 +18,8 @@ from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
 from swarmpy.agent.logs import Source, publish_logs
-from swarmpy.agent.network.diagnostics import Trials
+from swarmpy.agent.network.diagnostics import Trials, probe_all
 from swarmpy.agent.network.overlays import Overlays
-from swarmpy.agent.network.probes import probe_all
 from swarmpy.agent.network.routes import Routes
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.stream import Stream
@@ -31,7 +34,17 @@ from swarmpy.core.cluster.protocol_versions import (
     protocols_with_leader,
     require_compatible,
 )
-from swarmpy.errors import NotLeader, SwarmPyError, TimedOut, Unavailable
+from swarmpy.errors import (
+    InvalidInput,
+    NotLeader,
+    PermissionDenied,
+    StorageCorrupt,
+    StorageFull,
+    SwarmPyError,
+    TimedOut,
+    Unavailable,
+    WrongState,
+)
 from swarmpy.interfaces import Clock, Neighbours, Runtime, Ways
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
@@ -46,6 +59,52 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.task_group import TaskGroup
+
+REFUSALS = (PermissionDenied, WrongState, InvalidInput, StorageFull, StorageCorrupt)
+"""Errors that retrying does not resolve."""
+
+
+class Attempt(Protocol):
+    was_welcome: bool
+
+
+class SessionState:
+    """Written by the agent, read by the node's status."""
+
+    def __init__(self) -> None:
+        self._current: Attempt | None = None
+        self.refusal: SwarmPyError | None = None
+        """The last error with which a manager refused a session, since one was accepted."""
+        self.failures: dict[str, SwarmPyError] = {}
+        """The last other error for each manager address, since a session was accepted."""
+
+    @property
+    def is_connected(self) -> bool:
+        return self._current is not None and self._current.was_welcome
+
+    @property
+    def has_no_leader(self) -> bool:
+        """Whether managers answer, but none of them knows a leader."""
+        answers = [error for error in self.failures.values() if isinstance(error, NotLeader)]
+        return bool(answers) and not any(error.leader for error in answers)
+
+    @contextmanager
+    def tracking(self, attempt: Attempt, address: str) -> Iterator[None]:
+        """Record the outcome of the session with `address` that runs within the block."""
+        self._current = attempt
+        try:
+            yield
+        except SwarmPyError as error:
+            if attempt.was_welcome:
+                self.refusal, self.failures = None, {}
+            elif isinstance(error, REFUSALS):
+                self.refusal = error
+            else:
+                self.failures[address] = error
+            raise
+        finally:
+            self._current = None
+
 
 if TYPE_CHECKING:
     from swarmpy.pb.dispatcher_pb2_grpc import DispatcherAsyncStub

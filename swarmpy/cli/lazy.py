@@ -1,6 +1,8 @@
 """A group of commands that imports a command's module when somebody asks for it.
 
 So `--help` and a mistyped command cost no more than reading the names.
+
+Makes the typer app of a noun, all in one manner.
 """
 
 from __future__ import annotations
@@ -11,8 +13,32 @@ from difflib import get_close_matches
 from importlib.util import find_spec
 from typing import Any, ClassVar
 
+import typer
 import typer.main
 from typer.core import TyperGroup
+
+
+def noun(about: str) -> typer.Typer:
+    """Return an app whose commands are this noun's verbs."""
+    app = typer.Typer(
+        help=about,
+        no_args_is_help=True,
+        rich_markup_mode=None,
+        pretty_exceptions_enable=False,
+        add_completion=False,
+    )
+
+    @app.callback()
+    def nothing_in_common() -> None:
+        pass
+
+    return app
+
+
+def verb() -> typer.Typer:
+    """Return an app that is one command."""
+    return typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
+
 
 COMMAND_PACKAGES = ("swarmpy.cli.commands", "swarmpy.cli.local", "swarmpy.cli")
 

@@ -7,10 +7,17 @@ from dataclasses import dataclass
 from swarmpy.client.picture import Picture
 from swarmpy.client.slots import Slot, is_left_over, slots_of
 from swarmpy.core.model.events import task_name, why_ended
-from swarmpy.core.model.present_run import recorded
-from swarmpy.core.model.service import GLOBAL, GLOBAL_JOB, REPLICATED_JOB, is_job, mode_of, size_of
+from swarmpy.core.model.service import (
+    GLOBAL,
+    GLOBAL_JOB,
+    REPLICATED_JOB,
+    is_job,
+    mode_of,
+    recorded,
+    size_of,
+)
 from swarmpy.core.model.task import has_node, is_ended
-from swarmpy.core.update.halt import why_halted
+from swarmpy.core.update.status import why_halted
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_COMPLETED,

@@ -10,8 +10,7 @@ from dataclasses import dataclass
 
 from swarmpy.core.model.events import task_name, why_ended
 from swarmpy.core.model.pod import crash_loop
-from swarmpy.core.model.present_run import is_of_this_version
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.service import is_job, is_of_this_version
 from swarmpy.core.model.slots import SlotKey, key_of, oldest_first
 from swarmpy.core.model.task import (
     has_completed,

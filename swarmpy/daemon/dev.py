@@ -29,7 +29,7 @@ from swarmpy.errors import InvalidInput, TimedOut, Unhealthy
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_READY
-from swarmpy.runtime.docker.detect import docker_answers
+from swarmpy.runtime.docker.client import docker_answers
 
 NODES_MAX = 20
 HTTP_PORT, HTTPS_PORT = 8000, 8443

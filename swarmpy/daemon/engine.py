@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock, NameServer
-from swarmpy.runtime.docker.detect import engine_version
+from swarmpy.runtime.docker.client import engine_version
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.runtime.process.runtime import ProcessRuntime
 

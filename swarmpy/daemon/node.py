@@ -18,15 +18,12 @@ from swarmpy.daemon.engine import make_runtime
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, opener
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.roles.backends import make_overlay
+from swarmpy.daemon.roles.backends import make_ingress, make_overlay
 from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.gossip import GossipPart
-from swarmpy.daemon.roles.ingress import make_ingress
-from swarmpy.daemon.roles.local_service import NotLocked, serve_lock
-from swarmpy.daemon.roles.locked import LockedPart
+from swarmpy.daemon.roles.locked import LockedPart, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.metrics_port import serve_metrics
-from swarmpy.daemon.roles.names_thread import NamesThread
-from swarmpy.daemon.roles.refusal import refuse_control
+from swarmpy.daemon.roles.threads import NamesThread
 from swarmpy.daemon.roles.worker import WorkerPart
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.asking import ContainersAsking

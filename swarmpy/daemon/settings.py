@@ -14,7 +14,7 @@ from swarmpy.client.address import API_PORT, default_socket
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.routes.ranges import Ranges
 from swarmpy.core.validation.errors import NAME
-from swarmpy.core.validation.validate_task import GENERIC_MAX
+from swarmpy.core.validation.task import GENERIC_MAX
 from swarmpy.errors import InvalidInput, StorageCorrupt, WrongState
 from swarmpy.interfaces import Disk
 from swarmpy.rpc.address import SOCKET_PATH_MAX_BYTES, join_address

@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 
 from swarmpy.gossip.listener import Listener
 from swarmpy.gossip.streams import Ending, Streams
-from swarmpy.gossip.swim import fingerprint
+from swarmpy.gossip.swim import member as fingerprint
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.udp import UdpSocket

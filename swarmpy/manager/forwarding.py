@@ -30,7 +30,7 @@ from swarmpy.manager.auth.credential_check import (
     while_valid,
 )
 from swarmpy.manager.auth.permission import require_control
-from swarmpy.manager.auth.rights import Subject, let_in
+from swarmpy.manager.auth.rbac import Subject, let_in
 from swarmpy.manager.cancel_scope import until_first_ends
 from swarmpy.manager.context import Seat
 from swarmpy.manager.server import Behaviour, Caller, Context, Ground, Method, Send, answer_on

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 
-from swarmpy.manager.auth.expired_tokens import ExpiredTokens
+from swarmpy.manager.auth.join import ExpiredTokens
+from swarmpy.manager.brokers.connectivity import ProbeBroker
 from swarmpy.manager.brokers.exec import ExecBroker
-from swarmpy.manager.brokers.ingress_broker import IngressBroker
+from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.logs import LogBroker
-from swarmpy.manager.brokers.measuring import Measuring
-from swarmpy.manager.brokers.probe_broker import ProbeBroker
+from swarmpy.manager.brokers.stats import Measuring
 from swarmpy.manager.cancel_scope import Leashes
 from swarmpy.manager.certs.acme_certificates import AcmeCertificates
 from swarmpy.manager.certs.ca_rotation import CaRotationDuty
@@ -22,9 +22,8 @@ from swarmpy.manager.controllers.autoscaler import Autoscaler
 from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.controllers.gossip_keys import GossipKeyDuty
 from swarmpy.manager.controllers.outdated_files import OutdatedFiles
-from swarmpy.manager.controllers.placement import PLACEMENT_LOOPS
 from swarmpy.manager.controllers.quorum import QuorumDuty
-from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
+from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS, PLACEMENT_LOOPS
 from swarmpy.manager.dispatcher.liveness import Liveness
 from swarmpy.manager.dispatcher.session_registry import Roster
 from swarmpy.manager.dispatcher.statuses import Statuses

@@ -21,7 +21,7 @@ from swarmpy.interfaces import Clock, Consensus, ImageResolver, Neighbours, Tran
 from swarmpy.manager.api.audit import LocalAudit
 from swarmpy.manager.api.nouns import control_parts
 from swarmpy.manager.auth.audit import audited, denials_recorded
-from swarmpy.manager.auth.join_server import AtHome, JoinServer, here
+from swarmpy.manager.auth.join import AtHome, JoinServer, here
 from swarmpy.manager.auth.permission import require_manager
 from swarmpy.manager.context import Seat
 from swarmpy.manager.controllers.base import ControlLoop

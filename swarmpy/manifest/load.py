@@ -7,11 +7,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.container.image_build import ImageBuild, wanted
+from swarmpy.core.container.images import ImageBuild, wanted
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.file import read_stack
-from swarmpy.manifest.compose.located import check_spec
+from swarmpy.manifest.compose.file import check_spec, read_stack
 from swarmpy.manifest.compose.project import read_project
 from swarmpy.manifest.compose.sources import Scope, Sources, own_variables
 from swarmpy.manifest.problems import Problems

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.orchestrator.schedule import parse
+from swarmpy.core.orchestrator.cron import parse
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader
 

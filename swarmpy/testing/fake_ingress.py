@@ -6,8 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Mapping
 
-from swarmpy.core.routes.matcher import Matcher
-from swarmpy.core.routes.rule import rules_of
+from swarmpy.core.routes.matcher import Matcher, rules_of
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import host_of, path_of
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport

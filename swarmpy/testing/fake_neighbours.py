@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.errors import NotFound
-from swarmpy.gossip.swim.statement import restated
+from swarmpy.gossip.swim.membership import restated
 from swarmpy.interfaces import Clock, GossipPicture, Neighbour, ProbeResult
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,

@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from swarmpy.core.model.present_run import is_over
-from swarmpy.core.model.service import is_bare, is_job, size_of
+from swarmpy.core.model.service import is_bare, is_job, is_over, size_of
 from swarmpy.core.model.task import counts_for_service, has_completed, keeps_slot
 from swarmpy.core.network.routing import Here, routing_table
 from swarmpy.core.orchestrator.restart import may_end

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.present_run import is_over
-from swarmpy.core.orchestrator.schedule import parse
+from swarmpy.core.model.service import is_over
+from swarmpy.core.orchestrator.cron import parse
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, CronJob, JobState, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
 from swarmpy.store.store import Store

@@ -4,7 +4,7 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from swarmpy.cli.output.as_yaml import as_yaml
+from swarmpy.cli.output.serialize import as_yaml
 
 
 def test_text_of_several_lines_is_written_line_by_line() -> None:

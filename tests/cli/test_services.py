@@ -243,7 +243,7 @@ def test_a_command_gets_no_terminal_where_there_is_none(
     run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An engine closes the output of a terminal whose input has ended: the command would hang."""
-    monkeypatch.setattr("swarmpy.cli.output.run_inside.typed", lambda: None)
+    monkeypatch.setattr("swarmpy.cli.output.terminal.typed", lambda: None)
     control.store_service(web(replicas=1))
     said = run("task", "exec", "-it", "web.1", "ls")
     assert (said.stdout, said.exit_code) == ("ls\n", 0)

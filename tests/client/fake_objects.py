@@ -8,7 +8,7 @@ from typing import Any
 
 from swarmpy.core.auth.rbac import USER, rule_for
 from swarmpy.errors import AlreadyExists
-from swarmpy.manager.api.removals import TABLES as KINDS
+from swarmpy.manager.api.objects import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.audit_pb2 import AuditEntries
 from swarmpy.pb.objects_pb2 import Stack

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.network.balancer import balancer_endpoints, has_labels, is_asked, target_of
-from swarmpy.core.network.balancer_trouble import trouble
+from swarmpy.core.network.balancer import (
+    balancer_endpoints,
+    has_labels,
+    is_asked,
+    target_of,
+    trouble,
+)
 from swarmpy.core.network.routing import Here, Listener, Virtual, VirtualPort, routing_table
 from swarmpy.core.validation.errors import Faults
 from swarmpy.core.validation.network import check_balancer

@@ -4,8 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.scheduler.attribute import is_key
-from swarmpy.core.scheduler.constraint import matches, parse
+from swarmpy.core.scheduler.constraint import is_key, matches, parse
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from tests.core.placement_rows import node

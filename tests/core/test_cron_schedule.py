@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.orchestrator.schedule import parse
+from swarmpy.core.orchestrator.cron import parse
 from swarmpy.errors import InvalidInput
 
 HOUR_MS = 3600 * 1000

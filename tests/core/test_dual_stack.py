@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from swarmpy.core.allocator.subnets import allocate_subnets, overlap_of
 from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.query import reverse_name
 from swarmpy.core.dns.records import AddressRecord, Answer, PointerRecord
-from swarmpy.core.dns.reverse import reverse_name
 from swarmpy.core.dns.zone import Book
 from swarmpy.core.model.actions import AllocateSubnet
 from swarmpy.core.network.dual_stack import DualStack, ipv6_subnet_of, twin_in

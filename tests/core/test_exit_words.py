@@ -1,6 +1,6 @@
 import pytest
 
-from swarmpy.core.container.exit_words import how_it_ended, how_it_stopped
+from swarmpy.core.container.messages import how_it_ended, how_it_stopped
 from swarmpy.core.container.state import Exit
 
 

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.scheduler.domains import Domains
 from swarmpy.core.scheduler.filters.base import Filter, Need
 from swarmpy.core.scheduler.filters.pipeline import FILTERS
 from swarmpy.core.scheduler.node_info import tally
+from swarmpy.core.scheduler.topology import Domains
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

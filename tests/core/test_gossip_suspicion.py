@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT, LAN, WAN, Profile
 from swarmpy.core.cluster.suspicion import Bounds, Suspicion, timeout_s
-from swarmpy.gossip.swim.health import Health
+from swarmpy.gossip.swim.local_health import Health
 
 BOUNDS = Bounds(refused_s=2.0, silent_s=6.0, high_s=12.0)
 

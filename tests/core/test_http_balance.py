@@ -7,8 +7,7 @@ from collections import Counter
 import pytest
 
 from swarmpy.core.routes.rate_limit import RetryBudget
-from swarmpy.ingress.worker.balancing import Choice
-from swarmpy.ingress.worker.standing import EJECTED_MIN_S, Standing
+from swarmpy.ingress.worker.balancing import EJECTED_MIN_S, Choice, Standing
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_LEAST_CONNECTIONS,

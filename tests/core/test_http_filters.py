@@ -8,8 +8,7 @@ import pytest
 
 from swarmpy.core.routes.filter import Reply
 from swarmpy.core.routes.filters import filter_of
-from swarmpy.core.routes.forwarded import Forwarded
-from swarmpy.core.routes.headers import Headers
+from swarmpy.core.routes.headers import Forwarded, Headers
 from swarmpy.core.routes.passwords import Later
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput

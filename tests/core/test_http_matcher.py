@@ -8,8 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routes.matcher import Matcher
-from swarmpy.core.routes.rule import Rule, rules_of
+from swarmpy.core.routes.matcher import Matcher, Rule, rules_of
 from swarmpy.core.routes.url import host_of, path_of
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (

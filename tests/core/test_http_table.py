@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.routes.matcher import SCHEMES, Matcher
-from swarmpy.core.routes.rule import rules_of
+from swarmpy.core.routes.matcher import SCHEMES, Matcher, rules_of
 from swarmpy.core.routes.table import IngressTable, Tables, ingress_table
 from swarmpy.ingress.table_diff import change
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.image_name import pinned, registry_name, registry_of, repository_of
-from swarmpy.core.container.images import digests_for, pins_after
+from swarmpy.core.container.images import (
+    digests_for,
+    pinned,
+    pins_after,
+    registry_name,
+    registry_of,
+    repository_of,
+)
 from swarmpy.core.orchestrator.task_factory import new_task, successor
-from swarmpy.core.validation.validate_registry import validate_login
+from swarmpy.core.validation.access import validate_login
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import LoginRegistryRequest
 from swarmpy.pb.objects_pb2 import Service, Task

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.query import address_in, reverse_name
 from swarmpy.core.dns.records import (
     NO_SUCH_NAME,
     AddressRecord,
@@ -15,7 +16,6 @@ from swarmpy.core.dns.records import (
     PointerRecord,
     ServiceRecord,
 )
-from swarmpy.core.dns.reverse import address_in, reverse_name
 from swarmpy.core.dns.zone import Book
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import TaskStatus

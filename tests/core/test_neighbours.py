@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.scheduler.attribute import find_value
+from swarmpy.core.scheduler.constraint import find_value
 from swarmpy.core.scheduler.context import Around
 from swarmpy.core.scheduler.node_info import tally
 from swarmpy.core.scheduler.place import Placement as Placed

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.scheduler.attribute import find_value
+from swarmpy.core.scheduler.constraint import find_value
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import TaskAffinity, TopologySpread

@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from swarmpy.core.network.policy import guard_of, limited, looks_at
-from swarmpy.core.network.policy_groups import Groups, is_guardable
+from swarmpy.core.network.policy import Groups, guard_of, is_guardable, limited, looks_at
 from swarmpy.pb.dispatcher_pb2 import Opening, OpenPort
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (

@@ -8,9 +8,8 @@ from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import DeleteRow, DeleteTask, EndTask, SetDesiredState
 from swarmpy.core.model.task import is_live, keeps_slot
-from swarmpy.core.orchestrator.enforce import ORPHANED_AFTER_MS, orphans
-from swarmpy.core.orchestrator.reap_stack import Belonging, reap_stack
-from swarmpy.core.orchestrator.reaper import reap
+from swarmpy.core.orchestrator.eviction import ORPHANED_AFTER_MS, orphans
+from swarmpy.core.orchestrator.reaper import Belonging, reap, reap_stack
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.service import resize
 from swarmpy.manager.api.service_rows import restart
-from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.queries.service_revisions import record
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, ROLLOUT_STATE_ROLLED_BACK
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.model.ordinals import ORDINAL, TASK_NAME, wanted_slots
+from swarmpy.core.model.service import ORDINAL, TASK_NAME, wanted_slots
 from swarmpy.core.model.task import is_live, keeps_slot, wants_to_run
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput

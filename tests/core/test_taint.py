@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import CreateTask, SetDesiredState
 from swarmpy.core.model.events import Tell
-from swarmpy.core.orchestrator.enforce import must_leave, takes_tasks
+from swarmpy.core.orchestrator.eviction import must_leave, takes_tasks
 from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.core.scheduler.taint import leave_at_ms, refusing, shown, tolerances, unwelcome
 from swarmpy.pb.objects_pb2 import Node

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.cluster.keyring import due_at_ms, first_ring, next_ring
-from swarmpy.core.cluster.tunnel_keys import preshared_keys
+from swarmpy.core.cluster.keyring import due_at_ms, first_ring, next_ring, preshared_keys
 from swarmpy.pb.gossip_pb2 import GossipMember
 from swarmpy.pb.types_pb2 import GossipKeyRing
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.variables import expand, expand_all
+from swarmpy.core.container.template import expand, expand_all
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.model.task import is_live
-from swarmpy.core.orchestrator.volume_life import decide
-from swarmpy.core.validation.validate_volume import validate_volume
+from swarmpy.core.orchestrator.reaper import decide
+from swarmpy.core.validation.files import validate_volume
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import Service, Volume
 from swarmpy.pb.specs_pb2 import (

@@ -15,14 +15,13 @@ from dataclasses import dataclass, field
 from swarmpy.core.allocator.volume_affinity import Homes
 from swarmpy.core.model.actions import AllocateTask, AssignTask
 from swarmpy.core.model.task import is_ended, is_live, keeps_slot, wants_to_run
-from swarmpy.core.orchestrator.enforce import takes_tasks
+from swarmpy.core.orchestrator.eviction import takes_tasks
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.service_rows import set_spec
-from swarmpy.manager.controllers.apply_actions import perform
+from swarmpy.manager.controllers.apply_actions import finder, perform
 from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.controllers.registry import ORCHESTRATION_LOOPS
-from swarmpy.manager.controllers.volume_claims import finder
-from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.queries.service_revisions import record
 from swarmpy.pb.objects_pb2 import Cluster, Event, Node, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (

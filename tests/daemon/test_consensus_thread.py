@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreAtHome
-from swarmpy.daemon.roles.threads import SideLoop
+from swarmpy.daemon.roles.threads import ConsensusThread, SideLoop, StoreAtHome
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import Farewell
-from swarmpy.daemon.roles.known_gossip import NAME, KnownGossip
+from swarmpy.daemon.roles.gossip import NAME, KnownGossip
 from swarmpy.interfaces import GossipPicture, Neighbour
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_pb2 import (

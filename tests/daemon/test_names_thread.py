@@ -12,7 +12,7 @@ from pathlib import Path
 import dns.message
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.names_thread import NamesThread
+from swarmpy.daemon.roles.threads import NamesThread
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.task_group import TaskGroup
 from tests.dataplane.dns_bed import CLIENT, GATEWAY, NETWORK, book, free_port, service

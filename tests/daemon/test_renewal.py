@@ -13,7 +13,7 @@ from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import WrongState
-from swarmpy.manager.auth.join_server import JoinServer
+from swarmpy.manager.auth.join import JoinServer
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.disk import LocalDisk

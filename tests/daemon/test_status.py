@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from structlog.testing import capture_logs
 
-from swarmpy.agent.session_state import SessionState
+from swarmpy.agent.session import SessionState
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import NotLeader, SwarmPyError, Unavailable, WrongState

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
+from swarmpy.gossip.swim.context import Datagram, Outbox, StreamRequest
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip, MemberView
-from swarmpy.gossip.swim.outbox import Datagram, Outbox, StreamRequest
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GossipAck,

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 from swarmpy.gossip.member import Member
+from swarmpy.gossip.swim.context import Datagram, StreamRequest
 from swarmpy.gossip.swim.events import Event, MemberDead
-from swarmpy.gossip.swim.outbox import Datagram, StreamRequest
 from swarmpy.gossip.wire import Wire
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,

@@ -10,7 +10,7 @@ from functools import lru_cache
 import h11
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.core.routes.headers import Forwarded
 from swarmpy.ingress.http1.request_parser import Inbound
 
 

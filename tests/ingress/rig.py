@@ -11,11 +11,10 @@ from collections.abc import Iterator, Sequence
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.table_diff import change
 from swarmpy.ingress.worker.access_log import AccessLog
-from swarmpy.ingress.worker.certificates import Certificates
 from swarmpy.ingress.worker.listener import Door, Listener
 from swarmpy.ingress.worker.loop import IN, Loop
-from swarmpy.ingress.worker.router import Router
-from swarmpy.ingress.worker.state import Site
+from swarmpy.ingress.worker.state import Router, Site
+from swarmpy.ingress.worker.tls import Certificates
 from swarmpy.pb.http_pb2 import (
     BackendPolicy,
     HttpFilter,

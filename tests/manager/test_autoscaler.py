@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.manager.brokers.measuring import PATIENCE_S
+from swarmpy.manager.brokers.stats import PATIENCE_S
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, AutoscaleConfig
 from swarmpy.testing import builders

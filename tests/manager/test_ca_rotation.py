@@ -10,12 +10,10 @@ from swarmpy.core.auth.ca_rotation import advance, pending_nodes, required_state
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
-from swarmpy.manager.api.auth import Accounts
+from swarmpy.manager.api.auth import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.api.tokens import Tokens
 from swarmpy.manager.auth.credential_check import require_valid
-from swarmpy.manager.auth.join import Enrollment, sign
-from swarmpy.manager.auth.join_server import JoinServer
+from swarmpy.manager.auth.join import Enrollment, JoinServer, sign
 from swarmpy.manager.certs.ca_rotation import CaRotationDuty
 from swarmpy.manager.certs.host_certificates import HostCertificates
 from swarmpy.manager.dispatcher.membership import Membership

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 
 
 async def test_a_look_that_is_hindered_is_taken_again() -> None:

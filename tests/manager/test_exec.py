@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, TimedOut, Unavailable, WrongState
-from swarmpy.manager.api.exec import Exec
+from swarmpy.manager.api.streams import Exec
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.control_pb2 import ExecClientFrame
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest

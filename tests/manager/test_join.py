@@ -11,9 +11,8 @@ import pytest
 
 from swarmpy.errors import InvalidInput, PermissionDenied, TokenRefused, Unavailable, WrongState
 from swarmpy.interfaces import RpcServer
-from swarmpy.manager.api.tokens import Tokens
-from swarmpy.manager.auth.join import Enrollment
-from swarmpy.manager.auth.join_server import FAILURES_ALLOWED, JoinServer
+from swarmpy.manager.api.auth import Tokens
+from swarmpy.manager.auth.join import FAILURES_ALLOWED, Enrollment, JoinServer
 from swarmpy.manager.context import Seat
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.settings import ManagerSettings

@@ -14,7 +14,7 @@ from swarmpy.core.model.actions import Decision
 from swarmpy.errors import NotLeader
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.nouns import control_parts
-from swarmpy.manager.auth.expired_tokens import KEPT_MS, ExpiredTokens
+from swarmpy.manager.auth.join import KEPT_MS, ExpiredTokens
 from swarmpy.manager.context import Seat
 from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.dispatcher.agents import Agents

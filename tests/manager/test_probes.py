@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.manager.brokers.probe_broker import PATIENCE_S
+from swarmpy.manager.brokers.connectivity import PATIENCE_S
 from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, ProbeReport
 from tests.manager.fake_agent import FakeAgent, Swarm

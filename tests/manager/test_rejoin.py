@@ -7,10 +7,9 @@ import pytest
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, TokenRefused, WrongState
+from swarmpy.manager.api.auth import Tokens
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.api.tokens import Tokens
-from swarmpy.manager.auth.join import Enrollment
-from swarmpy.manager.auth.join_server import FAILURES_ALLOWED
+from swarmpy.manager.auth.join import FAILURES_ALLOWED, Enrollment
 from swarmpy.pb.control_pb2 import CreateTokenRequest, UpdateClusterRequest
 from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.specs_pb2 import ClusterSpec

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.container.image_build import use
+from swarmpy.core.container.images import use
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.runtime.docker.build import build_argv

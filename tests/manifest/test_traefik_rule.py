@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.routes.matcher import Matcher
-from swarmpy.core.routes.rule import Rule
+from swarmpy.core.routes.matcher import Matcher, Rule
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.traefik.rule import read_rule
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from swarmpy.raft.failures import Failures
-from swarmpy.raft.turns import Turns
+from swarmpy.raft.node import Turns
 
 
 class Counted:

@@ -11,9 +11,8 @@ from hypothesis import strategies as st
 
 from swarmpy.core.container.state import Exit
 from swarmpy.interfaces import Usage
-from swarmpy.runtime.docker.docker_usage import usage_of
 from swarmpy.runtime.docker.logs import Frames, Lines, Plain, milliseconds
-from swarmpy.runtime.docker.state import container_of
+from swarmpy.runtime.docker.state import container_of, usage_of
 
 AT = b"2026-11-24T04:15:03.123456789Z "
 NEVER = "0001-01-01T00:00:00Z"

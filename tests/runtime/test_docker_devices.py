@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from docker import APIClient
 
-from swarmpy.core.container.exit_words import how_it_ended
+from swarmpy.core.container.messages import how_it_ended
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LogOptions

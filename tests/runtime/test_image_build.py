@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from docker import APIClient
 
-from swarmpy.core.container.image_build import ImageBuild
+from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.runtime.docker.build import build_image
 

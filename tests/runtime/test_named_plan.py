@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, TaskSpec
 from swarmpy.runtime.docker.config import ContainerPlan, plan_container
-from swarmpy.runtime.docker.named_plan import served_on, with_names
+from swarmpy.runtime.docker.networks import served_on, with_names
 from swarmpy.testing.fake_name_server import FakeNameServer
 
 NETWORKS = {

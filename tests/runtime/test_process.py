@@ -28,8 +28,8 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.process.process_table import is_alive
 from swarmpy.runtime.process.runtime import ProcessRuntime
+from swarmpy.runtime.process.state import is_alive
 from swarmpy.runtime.process.task_directory import TaskDirectory
 from tests.dataplane.backends import free_port
 

@@ -19,8 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest, SwarmPyError
-from swarmpy.kubernetes.decode.load import load_objects
-from swarmpy.kubernetes.decode.sources import ENDINGS
+from swarmpy.kubernetes.decode.load import ENDINGS, load_objects
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.specs_pb2 import NetworkSpec

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import structlog
 
-from swarmpy.core.dns.reach import leads_to_other_ports, same_engine, within_reach
+from swarmpy.core.dns.answer import leads_to_other_ports, same_engine, within_reach
 from swarmpy.core.dns.zone import DOMAIN, Book, Page
 from swarmpy.core.model.diff import Derived
 from swarmpy.core.network.dual_stack import DualStack

@@ -10,7 +10,7 @@ from swarmpy.agent.network.dns import Names
 from swarmpy.agent.network.overlays import Overlays
 from swarmpy.agent.network.routes import Routes
 from swarmpy.agent.tasks.worker import Worker
-from swarmpy.core.cluster.tunnel_keys import preshared_keys
+from swarmpy.core.cluster.keyring import preshared_keys
 from swarmpy.core.network.gossip_endpoints import MESH, endpoint_of
 from swarmpy.interfaces import GossipPicture, Neighbours
 from swarmpy.pb.gossip_pb2 import (

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from swarmpy.agent.network.overlays import Overlays
-from swarmpy.core.container.image_name import images_of, registry_of
+from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.container.projected_files import expanded, uses_templates
 from swarmpy.core.container.template import values_of
 from swarmpy.core.model.file_versions import (

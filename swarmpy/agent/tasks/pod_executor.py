@@ -9,8 +9,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
-from swarmpy.agent.tasks.container_watch import watch
-from swarmpy.agent.tasks.observer import TaskSight
+from swarmpy.agent.tasks.observer import TaskSight, watch
 from swarmpy.agent.tasks.pod_status import ports_of
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.stopping import run_pre_stop

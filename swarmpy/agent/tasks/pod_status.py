@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from swarmpy.core.container.exit_words import how_it_ended
+from swarmpy.core.container.messages import how_it_ended
 from swarmpy.core.container.pod_container import is_done, status_now
 from swarmpy.core.container.step import Report, Seen
 from swarmpy.core.model.pod import SANDBOX, all_containers

@@ -11,9 +11,8 @@ from swarmpy.agent.network.overlays import Overlays
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.checkpoint import LocalTasks
-from swarmpy.agent.tasks.container_watch import watch
 from swarmpy.agent.tasks.dependencies import HeldDependencies, prepare
-from swarmpy.agent.tasks.observer import TaskSight
+from swarmpy.agent.tasks.observer import TaskSight, watch
 from swarmpy.agent.tasks.pod_executor import PodHand
 from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.agent.tasks.task_step import next_step

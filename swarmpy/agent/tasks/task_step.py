@@ -11,7 +11,7 @@ wherever it was: whatever the container does by now is found by looking at it.
 from __future__ import annotations
 
 from swarmpy.agent.tasks.pod_step import next_pod_step
-from swarmpy.core.container.exit_words import how_it_ended, how_it_stopped
+from swarmpy.core.container.messages import how_it_ended, how_it_stopped
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import (
     ASKED_OF_THE_ENGINE,

@@ -8,10 +8,8 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.flags.choices import one_of
-from swarmpy.cli.flags.flags import with_flags
-from swarmpy.cli.noun import verb
+from swarmpy.cli.flags.base import Format, FormatOption, one_of, with_flags
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain, word
 from swarmpy.cli.output.table import Columns

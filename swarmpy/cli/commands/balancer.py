@@ -11,11 +11,10 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import attachment, pairs
 from swarmpy.cli.flags.ports import suffix
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.protocol import PROTOCOLS, TCP

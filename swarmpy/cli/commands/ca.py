@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TimedOut, Unavailable

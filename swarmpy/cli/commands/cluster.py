@@ -9,11 +9,10 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags
+from swarmpy.cli.flags.base import InspectFlags, Texts, many, none, with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags
-from swarmpy.cli.flags.flags import Texts, many, none, with_flags
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.local import unlock_key
-from swarmpy.cli.noun import noun
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security

@@ -10,10 +10,9 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags
-from swarmpy.cli.flags.flags import with_flags
-from swarmpy.cli.flags.given_file import read_given
-from swarmpy.cli.noun import noun
+from swarmpy.cli.flags.base import ListFlags, with_flags
+from swarmpy.cli.flags.parse import read_given
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.errors import InvalidInput

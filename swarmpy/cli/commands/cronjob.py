@@ -9,12 +9,10 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.service import name_of
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, WaitFlags
+from swarmpy.cli.flags.base import ADDS, InspectFlags, ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
-from swarmpy.cli.flags.flags import ADDS, with_flags
-from swarmpy.cli.flags.service_change import apply_change
-from swarmpy.cli.flags.service_spec import apply_flags
-from swarmpy.cli.noun import noun
+from swarmpy.cli.flags.service_spec import apply_change, apply_flags
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import word

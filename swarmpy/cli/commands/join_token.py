@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands import token
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 
 USES = 100
 TTL_S = 3600.0

@@ -1,4 +1,7 @@
-"""`swarmpy network`: networks that services attach to."""
+"""`swarmpy network`: networks that services attach to.
+
+`swarmpy network top`: which tasks the traffic is of.
+"""
 
 from __future__ import annotations
 
@@ -7,25 +10,43 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 import typer
+from rich.filesize import decimal
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.network_top import top
 from swarmpy.cli.diagnose.network_doctor import doctor
-from swarmpy.cli.flags.base import InspectFlags, ListFlags
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.local.here import node_id_here
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
+from swarmpy.cli.local.socket import node_id_here
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.network.attachment import attachment, is_the_same
+from swarmpy.core.model.events import task_name
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.host_subnets import clashes
-from swarmpy.core.network.overlay import MTU_OPTION, OVERLAY, is_encrypted
+from swarmpy.core.network.overlay import MTU_OPTION, OVERLAY, attachment, is_encrypted, is_the_same
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound
+from swarmpy.pb.control_pb2 import TaskUse
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
+
+
+@with_flags
+def top(flags: ListFlags) -> None:
+    """List what each task receives and sends on its networks now, the busiest first."""
+    with SyncClient.connect() as client:
+        tasks = {task.id: task for task in client.tasks()}
+        hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
+        uses = [use for use in client.measure_tasks() if use.task_id in tasks]
+    columns: Columns[TaskUse] = {
+        "TASK": lambda use: task_name(tasks[use.task_id]),
+        "NODE": lambda use: hosts.get(tasks[use.task_id].node_id, ""),
+        "RECEIVED/S": lambda use: decimal(round(use.received_bytes_per_s)),
+        "SENT/S": lambda use: decimal(round(use.sent_bytes_per_s)),
+    }
+    uses.sort(key=lambda use: -use.received_bytes_per_s - use.sent_bytes_per_s)
+    render.listing(uses, columns, lambda use: use.task_id, flags)
+
 
 app = noun("Networks. NETWORK is an id, a unique prefix of one, or a name.")
 

@@ -9,12 +9,19 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.token import ROLES
-from swarmpy.cli.flags.base import InspectFlags, ListFlags
-from swarmpy.cli.flags.choices import one_of
-from swarmpy.cli.flags.flags import ADDS, Texts, many, none, with_flags
+from swarmpy.cli.flags.base import (
+    ADDS,
+    InspectFlags,
+    ListFlags,
+    Texts,
+    many,
+    none,
+    one_of,
+    with_flags,
+)
 from swarmpy.cli.flags.parse import duration_s, pairs, taint
-from swarmpy.cli.local.here import node_id_here
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
+from swarmpy.cli.local.socket import node_id_here
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import ask_about_local_data
 from swarmpy.cli.output.serialize import plain, word

@@ -7,8 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, WaitFlags
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.table import Columns

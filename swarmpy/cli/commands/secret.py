@@ -8,9 +8,8 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.files import PARTS, add_making
-from swarmpy.cli.flags.base import Format, InspectFlags, ListFlags
-from swarmpy.cli.flags.flags import with_flags
-from swarmpy.cli.noun import noun
+from swarmpy.cli.flags.base import Format, InspectFlags, ListFlags, with_flags
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns

@@ -10,15 +10,12 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.commands.rollouts import ServiceArgument
 from swarmpy.cli.commands.rollouts import app as rollouts
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, WaitFlags
-from swarmpy.cli.flags.choices import one_of
-from swarmpy.cli.flags.flags import ADDS, with_flags
+from swarmpy.cli.flags.base import ADDS, InspectFlags, ListFlags, WaitFlags, one_of, with_flags
 from swarmpy.cli.flags.ports import port_text
 from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.flags.service import ServiceFlags, UpdateFlags
-from swarmpy.cli.flags.service_change import apply_change
-from swarmpy.cli.flags.service_spec import apply_flags
-from swarmpy.cli.noun import noun
+from swarmpy.cli.flags.service_spec import apply_change, apply_flags
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
 from swarmpy.cli.output.progress import wait
@@ -26,9 +23,8 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import resolvable_images
-from swarmpy.core.model.present_run import recorded
-from swarmpy.core.model.service import is_job
-from swarmpy.core.update.halt import why_halted
+from swarmpy.core.model.service import is_job, recorded
+from swarmpy.core.update.status import why_halted
 from swarmpy.pb.control_pb2 import ListServicesResponse, ServiceTally
 from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Service
 from swarmpy.pb.specs_pb2 import (

@@ -1,20 +1,17 @@
-"""What `swarmpy stack` says of changes before they are made, and how it takes them back.
-
-`plan` and `diff` end with 0 when nothing would change, with 2 when something would, with 1 on an
-error of any kind, so that a script can tell them apart.
-"""
+"""`swarmpy stack`: a manifest, deployed and removed as a whole."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, WaitFlags
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.commands.service import show_services
+from swarmpy.cli.commands.stack_plans import app as plans
+from swarmpy.cli.commands.stack_plans import plan
+from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.flags.stack import (
     FilesOption,
@@ -24,195 +21,128 @@ from swarmpy.cli.flags.stack import (
     StackArgument,
     load,
 )
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import wait
-from swarmpy.cli.output.serialize import word
 from swarmpy.cli.output.table import Columns
-from swarmpy.errors import NotFound, SwarmPyError
-from swarmpy.manifest.export.stack import written_stack
-from swarmpy.pb.control_pb2 import DeployStackResponse, TaskForecast
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.core.container.images import has_registry, use
+from swarmpy.manifest.load import LoadedStack
+from swarmpy.pb.control_pb2 import StackSummary
+from swarmpy.runtime.docker.build import build_image
 
-app = typer.Typer()
-"""Its commands are some of those of `swarmpy stack`."""
-
-CHANGES = 2
-"""Exit code of a plan that would change something."""
+app = noun("Stacks. STACK is a name.")
+app.registered_commands.extend(plans.registered_commands)
 
 
-@app.command("plan")
-def plan(
-    name: NameArgument = None,
-    files: FilesOption = None,
-    profiles: ProfilesOption = None,
-    resolve_image: ResolveImageOption = "always",
-) -> None:
-    """Say what a deployment would change, which tasks it would replace, and where they would run.
+@dataclass(frozen=True, slots=True)
+class DeployFlags(WaitFlags):
+    """How a manifest is deployed, if it is."""
 
-    Exit codes: 0 nothing would change, 2 something would, 1 an error.
-    """
-    with _errors_are_1():
-        loaded = load(files, name, profiles)
-        with SyncClient.connect() as client:
-            answer = _plan(client, loaded.spec, resolve_image)
-    differs = show_changes(answer.changes)
-    for one in answer.forecasts:
-        render.say(f"tasks of {one.service}: {_in_words(one)}")
-    if differs:
-        index = answer.index
-        render.say(f"index {index}: stack deploy --check-index {index} makes sure of it")
-    _end(differs=differs)
-
-
-@app.command("diff")
-def diff(
-    name: NameArgument = None,
-    files: FilesOption = None,
-    profiles: ProfilesOption = None,
-    resolve_image: ResolveImageOption = "always",
-) -> None:
-    """Say how a stack differs from a manifest; without -c, from what it was last deployed as.
-
-    Exit codes: 0 it does not differ, 2 it does, 1 an error.
-    """
-    with _errors_are_1(), SyncClient.connect() as client:
-        if files or not name:
-            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
-        else:
-            answer = client.return_stack(name, _last(client, name).number, dry_run=True)
-    _end(differs=show_changes(answer.changes))
-
-
-def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
-    apply_mode(spec, resolve_image)
-    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
-
-
-_COLUMNS: Columns[StackRevision] = {
-    "REVISION": lambda row: str(row.number),
-    "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
-    "REASON": lambda row: row.reason,
-    "AGE": lambda row: time.age(row.created_at_ms),
-    "BY": lambda row: row.deployed_by,
-    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
-    "MESSAGE": lambda row: row.outcome_message,
-}
-
-
-@app.command("history")
-@with_flags
-def history(stack: StackArgument, flags: ListFlags) -> None:
-    """List a stack's revisions and their outcomes, the oldest first."""
-    with SyncClient.connect() as client:
-        revisions = client.stack_revisions(stack)
-    render.listing(revisions, _COLUMNS, lambda row: str(row.number), flags)
-
-
-@app.command("export")
-def export(
-    stack: StackArgument,
-    revision: Annotated[
-        int, typer.Option(metavar="REVISION", min=0, help="Of its history. Default: the last.")
-    ] = 0,
-) -> None:
-    """Print a stack as a Compose file, as it was deployed; without what its secrets hold."""
-    with SyncClient.connect() as client:
-        rows = {row.number: row for row in client.stack_revisions(stack)}
-        found = rows.get(revision) if revision else _last(client, stack)
-        if found is None:
-            remedy = f"swarmpy stack history {stack}"
-            raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
-        for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
-            held = client.config(row_id).spec
-            config.data = held.data
-            config.entries.update(held.entries)
-    _print(found.spec)
-
-
-@app.command("config")
-def config(
-    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
-) -> None:
-    """Print what a manifest means: its files as one, with variables filled in."""
-    _print(load(files, name, profiles).spec)
-
-
-def _print(spec: StackSpec) -> None:
-    text, missing = written_stack(spec)
-    render.say(text.rstrip())
-    for secret in spec.secrets:
-        render.warn(f"put what secret {secret.name} holds into the file that it names")
-    for field in missing:
-        render.warn(f"a Compose file has no words for {field}")
-
-
-@app.command("rollback")
-@with_flags
-def rollback(
-    stack: StackArgument,
-    to: Annotated[
-        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the last good one.")
-    ] = 0,
-    reason: ReasonOption = "",
-    *,
-    flags: WaitFlags,
-) -> None:
-    """Deploy a stack as it once was, configs and secrets included, and wait until it runs."""
-    with SyncClient.connect() as client:
-        number = to or _last_good(client, stack)
-        answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
-        render.say(f"rolling back {stack} to revision {number}")
-        show_changes(answer.changes)
-        wait(client, answer, flags)
-
-
-def _last_good(client: SyncClient, stack: str) -> int:
-    target = client.last_good_revision(stack)
-    if target.outcome == REVISION_OUTCOME_UNKNOWN:
-        render.warn(
-            f"revision {target.number} was deployed by an older version of swarmpy, which did not "
-            "record whether it succeeded"
-        )
-    return target.number
-
-
-def _last(client: SyncClient, stack: str) -> StackRevision:
-    """Return what a stack was deployed as last."""
-    revisions = client.stack_revisions(stack)
-    if not revisions:
-        raise NotFound(
-            f"stack {stack!r} has no revisions",
-            remedy="deploy a manifest: swarmpy stack deploy -c FILE",
-        )
-    return revisions[-1]
-
-
-@contextmanager
-def _errors_are_1() -> Iterator[None]:
-    """End with 1 on every error: others' exit codes say something else here."""
-    try:
-        yield
-    except SwarmPyError as error:
-        render.fail(error.message, error.remedy)
-        raise typer.Exit(1) from error
-
-
-def _in_words(one: TaskForecast) -> str:
-    """Return "2 replaced, 1 started (node1 2, node2 1)", and why others would wait."""
-    counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
-    words = ", ".join(f"{count} {what}" for what, count in counts if count)
-    nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
-    waiting = one.replaced + one.started - sum(one.nodes.values())
-    return (
-        words
-        + (f" ({nodes})" if nodes else "")
-        + (f"; {waiting} wait: {one.reason}" if waiting else "")
+    reason: ReasonOption = ""
+    check_index: Annotated[
+        int, typer.Option(metavar="N", help="Refuse when the stack's index is no longer that.")
+    ] = 0
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="As swarmpy stack plan.")] = False
+    resolve_image: ResolveImageOption = "always"
+    prune: Annotated[bool, typer.Option("--prune", hidden=True)] = False
+    """Asked for by habit: what a manifest no longer names always goes."""
+    with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
+    """Likewise: nodes use what `swarmpy registry login` keeps."""
+    no_build: Annotated[bool, typer.Option("--no-build", help="Use the images that there are.")] = (
+        False
     )
 
 
-def _end(*, differs: bool) -> None:
-    if differs:
-        raise typer.Exit(CHANGES)
-    render.say("nothing would change")
+def _build(loaded: LoadedStack) -> None:
+    """Make the images that a manifest says how to make, and have its containers run them."""
+    for build in loaded.builds:
+        use(loaded.spec, build.image, build_image(build))
+        if not has_registry(build.image):
+            render.warn(f"{build.image} is only on this machine's engine: no registry is named")
+
+
+@app.command("deploy")
+@with_flags
+def deploy(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    *,
+    flags: DeployFlags,
+) -> None:
+    """Make a stack what its manifest says, all at once, and wait until it runs."""
+    if flags.dry_run:
+        plan(name, files, profiles, flags.resolve_image)
+        return
+    loaded = load(files, name, profiles)
+    apply_mode(loaded.spec, flags.resolve_image)
+    if not flags.no_build:
+        _build(loaded)
+    with SyncClient.connect() as client:
+        digests = stack_digests(client, loaded.spec, flags.resolve_image)
+        answer = client.deploy(
+            loaded.spec, reason=flags.reason, check_index=flags.check_index, image_digests=digests
+        )
+        for change in answer.changes:
+            render.say(f"{change.action:9} {change.kind} {change.name}")
+        wait(client, answer, flags)
+
+
+_COLUMNS: Columns[StackSummary] = {
+    "NAME": lambda row: row.stack.name,
+    "SERVICES": lambda row: str(row.services),
+    "RUNNING": lambda row: f"{row.tasks_running}/{row.tasks_wanted}",
+    "AGE": lambda row: time.age(row.stack.created_at_ms),
+    "STATE": lambda row: "removing" if row.stack.removing else "",
+}
+
+
+@app.command("ls")
+@with_flags
+def ls(flags: ListFlags) -> None:
+    """List the stacks."""
+    with SyncClient.connect() as client:
+        stacks = client.stacks()
+    render.listing(stacks, _COLUMNS, lambda one: one.stack.name, flags)
+
+
+@app.command("ps")
+@with_flags
+def ps(
+    stack: StackArgument,
+    flags: ListFlags,
+) -> None:
+    """List a stack's tasks by service and slot, with what they replaced."""
+    with SyncClient.connect() as client:
+        show_tasks(client, client.tasks(stack=stack, ended=True), flags)
+
+
+@app.command("services")
+@with_flags
+def services(stack: StackArgument, flags: ListFlags) -> None:
+    """List a stack's services."""
+    with SyncClient.connect() as client:
+        answer = client.services(stack=stack)
+    show_services(answer, flags)
+
+
+@app.command("rm")
+@with_flags
+def rm(
+    stacks: Annotated[list[str], typer.Argument(metavar="STACK...")],
+    flags: WaitFlags,
+    volumes: Annotated[
+        bool, typer.Option("--volumes", help="Lose the data in their volumes, too.")
+    ] = False,
+) -> None:
+    """Stop and forget stacks with all that belongs to them but their data.
+
+    When it returns, they can be deployed anew.
+    """
+    with SyncClient.connect() as client:
+        for stack in stacks:
+            client.remove_stack(stack, volumes=volumes)
+            render.say(stack)
+        if not flags.detach:
+            client.wait_gone(stacks=stacks, timeout_s=flags.timeout)

@@ -7,13 +7,12 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags
-from swarmpy.cli.flags.flags import with_flags
-from swarmpy.cli.noun import noun
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render
 from swarmpy.cli.output.logs import LogFlags, print_logs
-from swarmpy.cli.output.run_inside import run_inside
 from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.cli.output.terminal import run_inside
 
 app = noun("Tasks. TASK is an id, a unique prefix of one, or SERVICE.SLOT.")
 

@@ -7,10 +7,9 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.flags.parse import duration_s
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import word
 from swarmpy.cli.output.table import Columns

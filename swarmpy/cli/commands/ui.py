@@ -9,9 +9,9 @@ from typing import Annotated
 
 import typer
 
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.local.api_here import serve_here
-from swarmpy.cli.noun import verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 
 app = verb()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import swarmpy
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 
 app = verb()
 

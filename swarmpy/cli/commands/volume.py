@@ -9,11 +9,9 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags
-from swarmpy.cli.flags.choices import one_of
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, one_of, with_flags
 from swarmpy.cli.flags.parse import pairs
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain, word
 from swarmpy.cli.output.table import Columns

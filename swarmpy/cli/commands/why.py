@@ -9,7 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 from swarmpy.core.model.events import task_name
 from swarmpy.pb.control_pb2 import Explanation, NodeVerdict, TaskExplanation

@@ -13,10 +13,12 @@ from swarmpy.cli.diagnose.faults import (
     by_remedy,
     closed_on,
     faults_of,
+    is_own,
+    left_out,
     name_of,
     narrow_ways,
+    own_faults,
 )
-from swarmpy.cli.diagnose.own_faults import is_own, left_out, own_faults
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain

@@ -7,8 +7,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.choices import one_of
-from swarmpy.cli.flags.flags import Texts, many, none
+from swarmpy.cli.flags.base import Texts, many, none, one_of
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.core.scheduler.score import STRATEGIES

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.choices import one_of
+from swarmpy.cli.flags.base import one_of
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
 from swarmpy.manifest.compose.service.cron import POLICIES

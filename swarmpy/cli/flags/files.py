@@ -9,8 +9,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.given_file import read_given
-from swarmpy.cli.flags.parse import long_form, pairs
+from swarmpy.cli.flags.parse import long_form, pairs, read_given
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import read_dotenv
 from swarmpy.pb.specs_pb2 import EnvironmentSource

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.parse import counts, duration_s
-from swarmpy.cli.output.asked import ask_new_passphrase
+from swarmpy.cli.output.prompts import ask_new_passphrase
 from swarmpy.client.address import API_PORT
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.daemon.keys.key_choice import KeyWish

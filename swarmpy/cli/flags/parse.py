@@ -1,16 +1,21 @@
-"""Reads what people type: durations, sizes, labels, limits. A mistake is a usage error."""
+"""Reads what people type: durations, sizes, labels, limits. A mistake is a usage error.
+
+Reads the content of a config or secret: a file, or stdin as `-`.
+"""
 
 from __future__ import annotations
 
 import os
 import re
 import shlex
+import sys
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import typer
 
-from swarmpy.cli.flags.given_file import read_given
 from swarmpy.core.scheduler.taint import EFFECTS
+from swarmpy.errors import InvalidInput
 from swarmpy.manifest import units
 from swarmpy.manifest.dotenv import read_raw
 from swarmpy.pb.specs_pb2 import (
@@ -30,6 +35,27 @@ from swarmpy.pb.types_pb2 import (
     Taint,
     Toleration,
 )
+
+CONTENT_BYTES = 1 << 20
+"""A config or secret is replicated to every manager."""
+
+
+def read_given(file: str) -> bytes:
+    """Return the bytes. Raises InvalidInput when there are none, or too many."""
+    try:
+        if file == "-":
+            data = sys.stdin.buffer.read(CONTENT_BYTES + 1)
+        else:
+            with Path(file).open("rb") as opened:
+                data = opened.read(CONTENT_BYTES + 1)
+    except OSError as error:
+        raise InvalidInput(f"{file}: {error.strerror}") from error
+    if len(data) > CONTENT_BYTES:
+        raise InvalidInput(
+            f"{file} has more than {CONTENT_BYTES} bytes", remedy="put large files in a volume"
+        )
+    return data
+
 
 CONDITIONS = {
     "started": DEPENDENCY_CONDITION_STARTED,

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.choices import one_of
+from swarmpy.cli.flags.base import one_of
 from swarmpy.cli.output import render
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -7,9 +7,8 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.base import WaitFlags
+from swarmpy.cli.flags.base import Texts, WaitFlags, many, none
 from swarmpy.cli.flags.container import ContainerFlags
-from swarmpy.cli.flags.flags import Texts, many, none
 
 PUBLISHED = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]"
 

@@ -13,7 +13,7 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

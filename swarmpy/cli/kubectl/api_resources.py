@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.output.table import lines, say
 from swarmpy.kubernetes.encode.kinds import KINDS
 
 app = verb()

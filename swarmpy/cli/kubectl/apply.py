@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.manifests import ApplyFlags, ask, dry
 from swarmpy.cli.kubectl.prune import prune
 from swarmpy.cli.kubectl.scope import SelectorOption

@@ -12,14 +12,14 @@ from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.run_inside import run_inside
+from swarmpy.cli.output.terminal import run_inside
 from swarmpy.client.picture import Picture
 from swarmpy.errors import Unhealthy, WrongState
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.columns import status_word
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.pod_columns import status_word
-from swarmpy.kubernetes.encode.pod_pod import pods
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.pod import pods
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

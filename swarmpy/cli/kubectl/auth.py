@@ -10,8 +10,8 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.roles import named_resource
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.noun import noun
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.lazy import noun
+from swarmpy.cli.output.table import lines, say
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.access_pb2 import AccessQuestion
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.making import MakingFlags, make, written
 from swarmpy.cli.kubectl.scope import TargetsArgument
 from swarmpy.cli.kubectl.targets import read_targets

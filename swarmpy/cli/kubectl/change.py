@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.targets import Target, read_targets
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.update.rewrite import rewrite
 
 Change = Callable[[Kind, Object], None]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 
 app = verb()
 

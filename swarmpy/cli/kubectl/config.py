@@ -9,7 +9,7 @@ import typer
 
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.output.table import lines, say
 from swarmpy.errors import InvalidInput
 
 HERE = "this machine's daemon"

@@ -8,13 +8,13 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.generators import CreateFlags, generate
 from swarmpy.cli.kubectl.making import MakingFlags, make
 from swarmpy.cli.kubectl.manifests import ask
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.as_yaml import as_yaml
+from swarmpy.cli.output.serialize import as_yaml
 from swarmpy.core.auth.rbac import USER
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.kubeconfig import kubeconfig

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.manifests import ManifestFlags, dry, remove_written
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, SelectorOption
@@ -16,10 +16,10 @@ from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.update.delete import TABLES, Row, check_removal, remove
 
 app = verb()

@@ -17,16 +17,14 @@ from swarmpy.cli.kubectl.targets import Target, read_targets
 from swarmpy.cli.kubectl.told import INDENT, told
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.output.table import lines, say
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.encode.age import since
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.columns import POD_COLUMNS, status_word
 from swarmpy.kubernetes.encode.kind import Kind
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.pod_columns import POD_COLUMNS, status_word
-from swarmpy.kubernetes.encode.selectors import has_labels
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.metadata import given, since
+from swarmpy.kubernetes.encode.selectors import Wanted, has_labels
 
 app = verb()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.manifests import ManifestFlags, load
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.changes import show_changes

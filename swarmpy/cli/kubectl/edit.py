@@ -14,10 +14,10 @@ from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, Target
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.as_yaml import as_yaml
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.serialize import as_yaml
+from swarmpy.cli.output.table import say
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.update.rewrite import rewrite
 
 app = verb()

@@ -10,8 +10,8 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.run_inside import run_inside
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.cli.output.terminal import run_inside
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

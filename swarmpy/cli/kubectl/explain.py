@@ -7,10 +7,10 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.kinds import KINDS
-from swarmpy.kubernetes.decode.known_fields import known_fields
+from swarmpy.kubernetes.decode.objects import known_fields
 from swarmpy.kubernetes.encode.kinds import find_kind
 
 app = verb()

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.making import MakingFlags, make, written
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.scope import TargetsArgument
@@ -16,7 +16,7 @@ from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

@@ -15,7 +15,7 @@ from swarmpy.cli.flags.files import (
     FromLiteralOption,
     given_content,
 )
-from swarmpy.cli.flags.given_file import read_given
+from swarmpy.cli.flags.parse import read_given
 from swarmpy.cli.kubectl.making import workload, written
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.roles import KINDS, access_object
@@ -24,7 +24,7 @@ from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 
 @dataclass(frozen=True, slots=True)

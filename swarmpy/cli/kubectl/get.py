@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.objects import matching, reads_of, tables_of
 from swarmpy.cli.kubectl.output import Found, OutputFlags, Table, in_order, show_whole
 from swarmpy.cli.kubectl.scope import (
@@ -26,7 +26,7 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.client.picture import Picture
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

@@ -24,7 +24,7 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.errors import Clash, InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.objects_pb2 import Node
 
 app = verb()

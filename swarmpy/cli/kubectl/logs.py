@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import Client, SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption, SelectorOption
@@ -19,7 +19,7 @@ from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.metadata import seconds
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.task_group import TaskGroup
 

@@ -14,11 +14,15 @@ from swarmpy.cli.kubectl.scope import NAMESPACE_VARIABLE
 from swarmpy.cli.output import render
 from swarmpy.cli.output.progress import wait
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.kubernetes.decode.asked import Asked
-from swarmpy.kubernetes.decode.load import LoadedObjects, load_objects
-from swarmpy.kubernetes.decode.results import MISSING, results
-from swarmpy.kubernetes.decode.sources import read_sources
-from swarmpy.kubernetes.encode.new_ending import new_ending
+from swarmpy.kubernetes.decode.load import (
+    MISSING,
+    LoadedObjects,
+    load_objects,
+    read_sources,
+    results,
+)
+from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.encode.pod_spec import new_ending
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
 
 

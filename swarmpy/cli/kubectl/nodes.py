@@ -9,7 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.pb.objects_pb2 import Node
 
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE")]

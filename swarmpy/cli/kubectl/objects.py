@@ -9,7 +9,7 @@ from swarmpy.cli.kubectl.targets import Target
 from swarmpy.client.picture import Picture
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted, pick
+from swarmpy.kubernetes.encode.selectors import Wanted, pick
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 

@@ -11,10 +11,10 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.kubectl import jsonpath
-from swarmpy.cli.output.text_table import lines, say, say_text
+from swarmpy.cli.output.table import lines, say, say_text
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns_columns import NOTHING, selector
+from swarmpy.kubernetes.encode.columns import NOTHING, selector
 from swarmpy.kubernetes.encode.kind import Column, Kind
 
 Found = tuple[Kind, Object]
@@ -71,7 +71,7 @@ def show_whole(found: Sequence[Found], output: str, *, as_list: bool) -> None:
         case "json":
             say([json.dumps(value, indent=4, ensure_ascii=False)])
         case "yaml":
-            from swarmpy.cli.output.as_yaml import as_yaml  # noqa: PLC0415  slow to load
+            from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  slow to load
 
             say_text(as_yaml(value))
         case "jsonpath" if template:

@@ -10,8 +10,7 @@ from swarmpy.cli.kubectl.targets import Target, read_targets
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.selectors import has_labels
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted, has_labels
 
 TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", "load_balancers")
 

@@ -13,10 +13,10 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.pods import find_pods
 from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.pod_ports import PodPorts, pod_ports
 from swarmpy.task_group import TaskGroup
 

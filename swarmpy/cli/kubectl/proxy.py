@@ -8,7 +8,7 @@ import typer
 
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.local.api_here import serve_here
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 
 app = verb()
 

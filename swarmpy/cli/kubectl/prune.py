@@ -5,10 +5,10 @@ from __future__ import annotations
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.objects import look, matching
 from swarmpy.cli.kubectl.targets import Target
-from swarmpy.cli.output.text_table import say
-from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.cli.output.table import say
+from swarmpy.kubernetes.decode.request import Asked
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.update.delete import TABLES, remove
 
 PRUNED = (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.manifests import ApplyFlags, ask
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.pb.control_pb2 import APPLY_MODE_REPLACE

@@ -20,13 +20,13 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.told import told
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.noun import noun
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.lazy import noun
+from swarmpy.cli.output.table import lines, say
 from swarmpy.client.progress import ServiceProgress
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.objects_pb2 import Revision
 
 app = noun("Updates of deployments, daemonsets and statefulsets.")

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.flags.flags import Texts, many, none
+from swarmpy.cli.flags.base import Texts, many, none
 from swarmpy.cli.kubectl.making import written
 from swarmpy.cli.kubectl.roles import RoleFlags
 from swarmpy.errors import InvalidInput

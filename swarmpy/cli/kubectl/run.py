@@ -7,12 +7,12 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.kubectl.attach import StdinOption, TtyOption, begun, take_part
 from swarmpy.cli.kubectl.making import MakingFlags, make, written
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import ObjectName
 

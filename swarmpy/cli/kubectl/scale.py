@@ -16,9 +16,9 @@ from swarmpy.cli.kubectl.scope import (
 )
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.errors import Conflict
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

@@ -16,11 +16,11 @@ from swarmpy.cli.kubectl.scope import (
     TargetsArgument,
 )
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.noun import noun
+from swarmpy.cli.lazy import noun
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = noun("Change one thing of workloads; their pods are replaced as by any update.")
 

@@ -17,11 +17,11 @@ from swarmpy.cli.kubectl.scope import (
 )
 from swarmpy.cli.kubectl.targets import Target
 from swarmpy.cli.kubectl.verb import Verb
-from swarmpy.cli.noun import noun
-from swarmpy.cli.output.text_table import lines, say
+from swarmpy.cli.lazy import noun
+from swarmpy.cli.output.table import lines, say
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.kinds import find_kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.control_pb2 import TaskUse
 
 app = noun("What pods and nodes use now. It is measured when you ask, which takes some seconds.")

@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient, __version__
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 
 app = verb()
 

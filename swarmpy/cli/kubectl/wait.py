@@ -20,12 +20,12 @@ from swarmpy.cli.kubectl.scope import (
 from swarmpy.cli.kubectl.targets import read_targets
 from swarmpy.cli.kubectl.until import wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.text_table import say
+from swarmpy.cli.output.table import say
 from swarmpy.client.picture import Picture
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 app = verb()
 

@@ -11,11 +11,11 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.node import StateDirOption
-from swarmpy.cli.local.lock_words import ask_for
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.local.socket import state_dir_here
-from swarmpy.cli.noun import verb
+from swarmpy.cli.local.unlock import ask_for
 from swarmpy.cli.output import render
-from swarmpy.cli.output.asked import ask_new_passphrase
+from swarmpy.cli.output.prompts import ask_new_passphrase
 from swarmpy.client.address import LocalSocket, resolve
 from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, Locked

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 
 app = verb()

@@ -9,7 +9,7 @@ import typer
 
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.flags.node import StateDirOption, settings_of
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 
 if TYPE_CHECKING:

@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 from swarmpy.daemon.settings import CLUSTER_PORT
 
@@ -25,7 +25,7 @@ def join(
     flags: NodeFlags,
 ) -> None:
     """Add this machine to a swarm, as the token's role says."""
-    from swarmpy.cli.local.started import become_node, start_node  # noqa: PLC0415  --help needs no engines
+    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  --help needs no engines
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.node import StateDirOption, settings_of
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.daemon.settings import Settings

@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
-from swarmpy.cli.local.lock_words import ask_for
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
+from swarmpy.cli.local.unlock import ask_for
 from swarmpy.cli.output import render
 from swarmpy.daemon.settings import CLUSTER_PORT
 

@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
-from swarmpy.cli.flags.flags import with_flags
+from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
-from swarmpy.cli.output.asked import ask
+from swarmpy.cli.output.prompts import ask
 from swarmpy.errors import InvalidInput
 from swarmpy.security.backup_file import ClosedBackup
 
@@ -31,7 +31,7 @@ def restore(
     an address they know. End what is left of the old managers first. Pinned and slot volumes are
     reattached when the machines that hold them have joined.
     """
-    from swarmpy.cli.local.started import become_node, start_node  # noqa: PLC0415  --help needs no engines
+    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  --help needs no engines
     from swarmpy.daemon.rescue import prepare_restored  # noqa: PLC0415
 
     settings = flags.settings()

@@ -1,13 +1,33 @@
-"""Where the daemon of this very machine listens."""
+"""Where the daemon of this very machine listens.
+
+Which of the nodes is the one that the commands speak with.
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from swarmpy.client.address import LocalSocket, resolve
-from swarmpy.daemon.settings import is_member, load
+from swarmpy.client.identity import read_stored_identity
+from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import InvalidInput
 from swarmpy.raft.storage.disk import LocalDisk
+
+
+def node_id_here() -> str:
+    """Return the id of this machine's node; "" when the commands speak with another machine."""
+    where = resolve(None)
+    if not isinstance(where, LocalSocket):
+        return ""
+    beside = where.path.parent
+    return _node_id(beside) or _node_id(default_state_dir())
+
+
+def _node_id(directory: Path) -> str:
+    try:
+        return read_stored_identity(directory).node_id
+    except InvalidInput:
+        return ""
 
 
 def socket_here(state_dir: Path | None) -> Path:

@@ -1,15 +1,36 @@
-"""`swarmpy unlock`: opens a node that waits for its key."""
+"""`swarmpy unlock`: opens a node that waits for its key.
+
+What people are asked for, by the kind of lock.
+"""
 
 from __future__ import annotations
 
 from swarmpy.cli.flags.node import StateDirOption
-from swarmpy.cli.local.lock_words import ask_for
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.local.socket import socket_here
-from swarmpy.cli.noun import verb
 from swarmpy.cli.output import render
+from swarmpy.cli.output.prompts import ask
 from swarmpy.client.local import LocalClient
 from swarmpy.errors import WrongState
-from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
+from swarmpy.pb.local_pb2 import (
+    LOCK_KIND_NODE_KEY,
+    LOCK_KIND_NONE,
+    LOCK_KIND_PASSPHRASE,
+    LOCK_KIND_UNLOCK_KEY,
+    LockKind,
+)
+
+WANTED = {
+    LOCK_KIND_UNLOCK_KEY: "unlock key of the swarm",
+    LOCK_KIND_PASSPHRASE: "passphrase of this node",
+    LOCK_KIND_NODE_KEY: "key of this node",
+}
+
+
+def ask_for(kind: LockKind.ValueType) -> str:
+    """Return what was typed. Raises InvalidInput when it is nothing."""
+    return ask(WANTED[kind])
+
 
 app = verb()
 

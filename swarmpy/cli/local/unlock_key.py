@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.noun import verb
+from swarmpy.cli.lazy import verb
 from swarmpy.cli.output import render
 from swarmpy.errors import TimedOut, Unavailable, WrongState
 from swarmpy.security.operator_keys import UNLOCK_KEY

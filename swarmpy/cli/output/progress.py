@@ -10,7 +10,7 @@ from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import word
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
-from swarmpy.core.network.closed_ports import closed_ports
+from swarmpy.core.network.ports import closed_ports
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import TaskState
 

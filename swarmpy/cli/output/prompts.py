@@ -1,9 +1,12 @@
 """Asks before a node is drained that has data of tasks which cannot run anywhere else, and warns
 of data that other tasks would begin without.
+
+Asks for what must not stand in a command line: keys and passphrases, typed or piped in.
 """
 
 from __future__ import annotations
 
+import getpass
 import sys
 from collections.abc import Iterable
 
@@ -11,9 +14,32 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.core.model.local_data import begin_anew
-from swarmpy.core.model.volumes import is_bound
-from swarmpy.errors import WrongState
+from swarmpy.core.model.volumes import begin_anew, is_bound
+from swarmpy.errors import InvalidInput, WrongState
+
+LINE_CHARS = 4096
+
+
+def ask(what: str) -> str:
+    """Return what is typed, unseen, on a terminal; else the next line of stdin.
+
+    Raises:
+        InvalidInput: there is nothing.
+    """
+    on_terminal = sys.stdin.isatty()
+    text = getpass.getpass(f"{what}: ") if on_terminal else sys.stdin.readline(LINE_CHARS)
+    text = text.rstrip("\r\n")
+    if not text:
+        raise InvalidInput(f"no {what} was given", remedy="type it, or pipe it in")
+    return text
+
+
+def ask_new_passphrase(what: str) -> str:
+    """Return a new passphrase; on a terminal it is typed twice. Raises InvalidInput."""
+    first = ask(what)
+    if sys.stdin.isatty() and ask(f"{what} again") != first:
+        raise InvalidInput("the two are not the same; nothing was changed")
+    return first
 
 
 def ask_about_local_data(client: SyncClient, nodes: Iterable[str], *, force: bool = False) -> None:

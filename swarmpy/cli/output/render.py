@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from swarmpy.cli.flags.base import Format, ListFlags
-from swarmpy.cli.output import text_table
+from swarmpy.cli.output import table as text_table
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns, Fields, chosen
 
@@ -170,7 +170,7 @@ def dump(value: Any, output: Format) -> None:
     elif output is Format.JSON:
         say(json.dumps(value, indent=2, ensure_ascii=False))
     else:
-        from swarmpy.cli.output.as_yaml import as_yaml  # noqa: PLC0415  tables need no yaml
+        from swarmpy.cli.output.serialize import as_yaml  # noqa: PLC0415  tables need no yaml
 
         say(as_yaml(value).rstrip())
 

@@ -1,14 +1,47 @@
-"""What a row has by the name of a column or field, as filters and templates ask for it."""
+"""What a row has by the name of a column or field, as filters and templates ask for it.
+
+Prints tables as plain text: columns as wide as they need.
+
+Tens of thousands of rows are printed at once, so there is nothing here that is done for each cell
+but measuring and padding it.
+"""
 
 from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 import typer
+
+GAP = "   "
+"""Between columns, as kubectl's users know it."""
+
+
+def lines(
+    rows: Sequence[Sequence[str]], widths: Sequence[int] = (), *, gap: str = GAP
+) -> tuple[list[str], list[int]]:
+    """Return the rows as lines, and how wide the columns are; at least `widths`."""
+    columns = list(zip(*rows, strict=True))
+    least = [*widths, *[0] * (len(columns) - len(widths))]
+    found = [max(low, *map(len, column)) for low, column in zip(least, columns, strict=True)]
+    pattern = gap.join(f"{{:<{width}}}" for width in found)
+    return [pattern.format(*row).rstrip() for row in rows], found
+
+
+def say(said: Sequence[str]) -> None:
+    """Print lines on stdout."""
+    say_text("".join(f"{line}\n" for line in said))
+
+
+def say_text(text: str) -> None:
+    """Print it as it is, without the end of a line."""
+    sys.stdout.write(text)
+    sys.stdout.flush()
+
 
 R = TypeVar("R")
 Columns = Mapping[str, Callable[[R], str]]

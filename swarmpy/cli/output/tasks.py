@@ -15,7 +15,7 @@ from swarmpy.core.model.events import task_name, why_ended
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import restarts_of
 from swarmpy.core.model.task import has_failed, is_live, is_ready
-from swarmpy.core.update.halt import why_halted
+from swarmpy.core.update.status import why_halted
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TaskState
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from swarmpy.core.model.kind import kind_of
+from swarmpy.core.model.service import kind_of
 from swarmpy.pb.objects_pb2 import Service
 
 CORE, APPS, BATCH, EXTENSIONS = "", "apps", "batch", "extensions"

@@ -12,7 +12,7 @@ from swarmpy.core.routes.host_claims import ANY_HOST
 from swarmpy.core.validation.errors import Faults
 from swarmpy.core.validation.placement import check_strategy
 from swarmpy.core.validation.route import check_acme, check_host
-from swarmpy.core.validation.validate_disruption import check_rebalance
+from swarmpy.core.validation.update import check_rebalance
 from swarmpy.pb.specs_pb2 import ClusterSpec
 
 HEARTBEAT_MIN_S, HEARTBEAT_MAX_S = 0.5, 60.0

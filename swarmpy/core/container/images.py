@@ -2,19 +2,112 @@
 
 A digest comes from a registry lookup at deployment, from the service's previous version, or else
 from the first node that has the image.
+
+Reads the names of images: which registry they are at, and which digest they mean.
+
+Source: https://pkg.go.dev/github.com/distribution/reference
+
+What a manifest asks to build, and which containers then run it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
-from swarmpy.core.container.image_name import images_of, is_digest, is_tagged_name
 from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
 from swarmpy.core.model.task import is_live, keeps_slot
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePins, Service, Task
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
+
+
+@dataclass(frozen=True, slots=True)
+class ImageBuild:
+    """One image, in the words of `docker build`."""
+
+    image: str
+    """What containers call it."""
+    is_named: bool
+    """People gave it that name. Else each content gets a tag of its own, so that tasks roll."""
+    context: str
+    """A directory, or a URL."""
+    options: Mapping[str, tuple[str, ...]]
+    """Option without its dashes -> its values; () for one that has none."""
+    dockerfile: str = ""
+    """Its text, instead of a file."""
+    secrets: Mapping[str, bytes] = field(default_factory=dict)
+    """Id -> content of what its steps may read, and the image does not keep."""
+
+
+def wanted(builds: Iterable[ImageBuild], spec: StackSpec) -> list[ImageBuild]:
+    """Return the builds whose images a container of the stack runs, each once."""
+    tasks = [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]
+    images = {container.image for task in tasks for container in all_containers(task)}
+    return list({one.image: one for one in builds if one.image in images}.values())
+
+
+def use(spec: StackSpec, image: str, reference: str) -> None:
+    """Let every container that runs `image` run `reference`."""
+    for task in [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]:
+        for container in all_containers(task):
+            if container.image == image:
+                container.image = reference
+
+
+DOCKER_HUB = "docker.io"
+_HUB_NAMES = frozenset({"index.docker.io", "registry-1.docker.io", DOCKER_HUB})
+_DIGEST = re.compile(r"sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}")
+_TAGGED = re.compile(r"[\w\[][\w.:\[\]-]*(/\w[\w.-]*)*(:\w[\w.-]*)?", re.ASCII)
+
+
+def is_digest(text: str) -> bool:
+    """Return whether `text` is a content digest such as "sha256:..."."""
+    return _DIGEST.fullmatch(text) is not None
+
+
+def is_tagged_name(image: str) -> bool:
+    """Return whether `image` has the form [REGISTRY/]REPOSITORY[:TAG]."""
+    return _TAGGED.fullmatch(image) is not None
+
+
+def has_registry(image: str) -> bool:
+    """Say whether a name begins with a registry's host."""
+    first, slash, _ = image.partition("/")
+    return bool(slash) and ("." in first or ":" in first or first == "localhost")
+
+
+def registry_of(image: str) -> str:
+    """Return the host, or host:port, of the registry that an image is at."""
+    return registry_name(image.partition("/")[0]) if has_registry(image) else DOCKER_HUB
+
+
+def registry_name(typed: str) -> str:
+    """Return a registry as images name it: without a scheme and a path."""
+    host = typed.strip().removeprefix("https://").removeprefix("http://").partition("/")[0].lower()
+    return DOCKER_HUB if host in _HUB_NAMES else host
+
+
+def repository_of(image: str) -> str:
+    """Return an image's name without its tag and its digest."""
+    name = image.partition("@")[0]
+    path, colon, tag = name.rpartition(":")
+    return path if colon and "/" not in tag else name
+
+
+def pinned(image: str, digests: Mapping[str, str]) -> str:
+    """Return the image to run for `image`, of which `digests` may know what it means."""
+    digest = digests.get(image, "")
+    return f"{repository_of(image)}@{digest}" if digest and "@" not in image else image
+
+
+def images_of(task: TaskSpec) -> Iterator[str]:
+    """Yield the images of a task's containers."""
+    for container in all_containers(task):
+        yield container.image
+
 
 NO_DIGESTS: Mapping[str, str] = {}
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.container.exit_words import how_it_ended
+from swarmpy.core.container.messages import how_it_ended
 from swarmpy.core.container.probe import Kind, ProbeKey, ProbeState, probe_of
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import BACK_OFF_MAX_S, GOOD_RUN_S, back_off_s, is_restarted

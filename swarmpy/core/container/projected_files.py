@@ -7,8 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.container.template import is_template, render
-from swarmpy.core.container.variables import expand, expand_all
+from swarmpy.core.container.template import expand, expand_all, is_template, render
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.errors import InvalidInput, TaskRefused

@@ -6,6 +6,13 @@
 
 `{{-` and `-}}` take the white space beside them away. Nothing is evaluated.
 Source: https://docs.docker.com/reference/cli/docker/service/create/#create-services-using-templates
+
+Fills in $(NAME), as Kubernetes does in the command, arguments and environment of a container.
+
+    $(NAME)   a variable of the container; what it does not have stays as it is written
+    $$(NAME)  $(NAME)
+
+Source: https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 """
 
 from __future__ import annotations
@@ -16,6 +23,40 @@ from collections.abc import Callable, Mapping
 from swarmpy.core.model.events import task_name
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
+
+_REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
+
+
+def expand(text: str, environment: Mapping[str, str]) -> str:
+    """Return the text with every variable that `environment` has in its place."""
+
+    def value(found: re.Match[str]) -> str:
+        if found[2] is None:
+            return "$("
+        return environment.get(found[2], found[0])
+
+    return _REFERENCE.sub(value, text) if "$" in text else text
+
+
+def expand_all(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment with its own variables in their places; what refers to itself, also
+    by way of others, stays as it is written there.
+    """
+    done: dict[str, str] = {}
+
+    def resolve(name: str, above: tuple[str, ...]) -> str:
+        if name not in done:
+            text = environment[name]
+            inner = {
+                other: resolve(other, (*above, name))
+                for _, other in _REFERENCE.findall(text)
+                if other in environment and other not in above and other != name
+            }
+            done[name] = expand(text, inner)
+        return done[name]
+
+    return {name: resolve(name, ()) for name in environment}
+
 
 FIELDS = (
     ".Service.ID",

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from swarmpy.core.container.exit_words import of_code
+from swarmpy.core.container.messages import of_code
 from swarmpy.core.model.protocol import protocol_word
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,

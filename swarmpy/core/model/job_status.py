@@ -14,8 +14,14 @@ from collections.abc import Iterable
 
 from swarmpy.core.model import events
 from swarmpy.core.model.events import Tell
-from swarmpy.core.model.present_run import is_of_this_version, is_over, recorded
-from swarmpy.core.model.service import REPLICATED_JOB, is_job, mode_of
+from swarmpy.core.model.service import (
+    REPLICATED_JOB,
+    is_job,
+    is_of_this_version,
+    is_over,
+    mode_of,
+    recorded,
+)
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_completed, has_failed, is_ended, wants_to_run
 from swarmpy.pb.objects_pb2 import (

@@ -1,4 +1,11 @@
-"""Reads a task's life: what it is, what managers want of it, and what may come next.
+"""What a change of a task means to the loops: most changes mean nothing to most of them.
+
+A service of ten thousand tasks changes ten thousand times while it starts, and a decision
+looks at all of its tasks. So each loop says which changes could make it decide otherwise.
+
+Tells what runs from what may run: of a node that is down only what it said last is known.
+
+Reads a task's life: what it is, what managers want of it, and what may come next.
 
 Two states tell it. `status.state` is observed: it only grows, and an end is the end.
 `desired_state` is the managers' and only grows, too:
@@ -11,7 +18,10 @@ Two states tell it. `status.state` is observed: it only grows, and an end is the
 
 from __future__ import annotations
 
-from swarmpy.pb.objects_pb2 import Task
+from collections.abc import Iterable, Mapping
+
+from swarmpy.core.model.node import is_down
+from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -112,3 +122,55 @@ def ran_ms(task: Task) -> int:
     if not task.status.started_at_ms:
         return 0
     return max(0, task.status.since_ms - task.status.started_at_ms)
+
+
+def is_up(task: Task, node: Node | None) -> bool:
+    """Say whether a task serves, and the node that it is on is there to say so."""
+    return counts_for_service(task) and not is_down(node)
+
+
+def within_reach(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Task]:
+    """Return those of these tasks that are on nodes that are up, by id.
+
+    Where there is none, those on nodes that are down: they may run on, and nobody else does.
+    """
+    known = sorted((task for task in tasks if task.node_id in nodes), key=lambda task: task.id)
+    return [task for task in known if not is_down(nodes[task.node_id])] or known
+
+
+def slot_is_otherwise(old: Task | None, new: Task | None) -> bool:
+    """It takes its slot, or gives it up."""
+    return _keeps(old) != _keeps(new)
+
+
+def awaits_restart(new: Task | None) -> bool:
+    """It has ended by itself, and nobody has decided yet whether it is replaced."""
+    return new is not None and is_ended(new) and wants_to_run(new)
+
+
+def ends(old: Task | None, new: Task | None) -> bool:
+    """It has ended just now, or is forgotten."""
+    return new is None or (is_ended(new) and not (old is not None and is_ended(old)))
+
+
+def serves_otherwise(old: Task | None, new: Task | None) -> bool:
+    """It is ready now, or is no more."""
+    return _is_ready(old) != _is_ready(new)
+
+
+def is_placed(old: Task | None, new: Task | None) -> bool:
+    """It has a node now that it did not have."""
+    return new is not None and bool(new.node_id) and (old is None or old.node_id != new.node_id)
+
+
+def is_given_up(new: Task | None) -> bool:
+    """Its row is history, or is to be forgotten."""
+    return new is None or not keeps_slot(new)
+
+
+def _keeps(task: Task | None) -> bool:
+    return task is not None and keeps_slot(task)
+
+
+def _is_ready(task: Task | None) -> bool:
+    return task is not None and is_ready(task)

@@ -1,12 +1,14 @@
-"""What managers tell nodes of a service: its ports, its networks, and where its ready tasks are."""
+"""What managers tell nodes of a service: its ports, its networks, and where its ready tasks are.
+
+What a node was told of a service, with another view of who is there.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from swarmpy.core.allocator.subnets import needs_subnet
-from swarmpy.core.model.reach import within_reach
-from swarmpy.core.model.task import counts_for_service
+from swarmpy.core.model.task import counts_for_service, within_reach
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     Frontend,
@@ -16,6 +18,27 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Network, Node, Service, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortConfig, Protocol
+
+
+def replaced(
+    told: ServiceEndpoints,
+    *,
+    members: Iterable[ServiceMember],
+    frontends: Iterable[Frontend] | None = None,
+    networks: Iterable[ServiceNetwork] | None = None,
+) -> ServiceEndpoints:
+    """Return a copy with these in place of its own."""
+    copy = ServiceEndpoints()
+    copy.CopyFrom(told)
+    copy.ClearField("members")
+    copy.members.extend(members)
+    if frontends is not None:
+        copy.ClearField("frontends")
+        copy.frontends.extend(frontends)
+    if networks is not None:
+        copy.ClearField("networks")
+        copy.networks.extend(networks)
+    return copy
 
 
 def service_endpoints(

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.task import counts_for_service
-from swarmpy.core.network.told import replaced
+from swarmpy.core.network.endpoints import replaced
 from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints, ServiceMember
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GossipEndpoint
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task

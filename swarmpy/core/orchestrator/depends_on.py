@@ -1,15 +1,19 @@
-"""Says which services a service still waits for before its first tasks are made."""
+"""Says which services a service still waits for before its first tasks are made.
+
+Whether services that wait for each other can start in any order at all.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import graphlib
+from collections.abc import Callable, Iterable, Sequence
 
 from swarmpy.core.model.job_status import is_done
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.present_run import recorded
-from swarmpy.core.model.service import is_job, size_of
+from swarmpy.core.model.service import is_job, recorded, size_of
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import counts_for_service, has_completed, wants_to_run
+from swarmpy.core.validation.errors import Faults
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, Node, Service, Task
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
@@ -17,12 +21,40 @@ from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_STARTED,
     Dependency,
     DependencyCondition,
+    ServiceSpec,
 )
-from swarmpy.pb.types_pb2 import (
-    TASK_STATE_COMPLETE,
-    TASK_STATE_RUNNING,
-    TASK_STATE_STARTING,
-)
+from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, TASK_STATE_STARTING
+
+
+def refuse_circle(wanted: Sequence[ServiceSpec], present: Iterable[Service]) -> None:
+    """Raise InvalidInput when services as they shall be wait for themselves, be it through others.
+
+    Of two specs of one name, the one that is wanted counts.
+    """
+    if not any(spec.depends_on for spec in wanted):
+        return
+    others = (row.spec for row in present if row.spec.depends_on)
+    faults = Faults()
+    check_order({spec.name: spec for spec in (*others, *wanted)}.values(), faults)
+    faults.raise_any()
+
+
+def check_order(specs: Iterable[ServiceSpec], faults: Faults) -> None:
+    """Note services that each wait for the next, round in a circle."""
+    order = graphlib.TopologicalSorter(
+        {spec.name: [wait.service for wait in spec.depends_on] for spec in specs}
+    )
+    try:
+        order.prepare()
+    except graphlib.CycleError as cycle:
+        circle: list[str] = cycle.args[1]
+        faults.add(
+            f"services[{circle[-1]}].depends_on",
+            "goes round in a circle: " + " -> ".join(reversed(circle)),
+            "an order to start in",
+            "remove one of these",
+        )
+
 
 _AWAITED = frozenset({TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_COMPLETE})
 

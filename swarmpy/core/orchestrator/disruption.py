@@ -16,8 +16,7 @@ from dataclasses import dataclass
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import counts_for_service
-from swarmpy.core.update.batch import batch_size
-from swarmpy.core.update.strategies import budgets, has_budgets, resolved
+from swarmpy.core.update.strategies import batch_size, budgets, has_budgets, resolved
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 

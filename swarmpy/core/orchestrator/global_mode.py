@@ -13,7 +13,7 @@ from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredS
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import is_being_stopped, is_live, is_running
-from swarmpy.core.orchestrator.enforce import must_leave, next_leave_ms, takes_tasks
+from swarmpy.core.orchestrator.eviction import must_leave, next_leave_ms, takes_tasks
 from swarmpy.core.orchestrator.reaper import remove
 from swarmpy.core.orchestrator.stop_first import limit_ms
 from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_task

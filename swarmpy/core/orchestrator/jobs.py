@@ -22,12 +22,10 @@ from swarmpy.core.model.actions import (
     take,
 )
 from swarmpy.core.model.job_status import ends_at_ms, forgotten_at_ms, is_done, standing, told
-from swarmpy.core.model.present_run import is_of_this_version, recorded
-from swarmpy.core.model.service import REPLICATED_JOB, mode_of
+from swarmpy.core.model.service import REPLICATED_JOB, is_of_this_version, mode_of, recorded
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import is_live, wants_to_run
-from swarmpy.core.orchestrator.enforce import next_leave_ms
-from swarmpy.core.orchestrator.eviction import moves
+from swarmpy.core.orchestrator.eviction import moves, next_leave_ms
 from swarmpy.core.orchestrator.global_mode import fill, leaving
 from swarmpy.core.orchestrator.reaper import remove
 from swarmpy.core.orchestrator.stop_first import starts

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.model.actions import Decision, SetMaintenance
 from swarmpy.core.model.events import Tell, of_node
-from swarmpy.core.model.local_data import what_stays
+from swarmpy.core.model.volumes import what_stays
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 
 

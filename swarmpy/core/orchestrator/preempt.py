@@ -17,11 +17,11 @@ from swarmpy.core.model.actions import Action, Decision, Evict, Nominate, take
 from swarmpy.core.model.service import REPLICATED, REPLICATED_JOB, mode_of
 from swarmpy.core.model.task import has_node, is_live, keeps_slot
 from swarmpy.core.model.volumes import mounted
-from swarmpy.core.scheduler.domains import Domains
 from swarmpy.core.scheduler.filters.base import Filter, Need
 from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, USAGE_FILTERS, asked, pass_all
 from swarmpy.core.scheduler.node_info import NodeTally, tally
 from swarmpy.core.scheduler.place import is_pending
+from swarmpy.core.scheduler.topology import Domains
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 MOVABLE = frozenset({REPLICATED, REPLICATED_JOB})

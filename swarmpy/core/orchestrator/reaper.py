@@ -1,24 +1,129 @@
-"""Forgets what is over: removed tasks, history beyond its length, removed services."""
+"""Forgets what is over: removed tasks, history beyond its length, removed services.
+
+Forgets a removed stack: its networks, rules, configs and secrets, and at last itself.
+
+When a volume goes: never by itself, unless its spec says so.
+
+kept      whatever becomes of tasks, services and stacks
+removing  somebody asked, or `when_deleted` or `when_scaled` says so. Each of its nodes removes
+          it from its engine and says so, also one that was away; then the row goes
+gone      no node has it any more, or those that had it are not in the swarm
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
+    IN_ORDER,
     Action,
     Decision,
     DeleteRow,
     DeleteTask,
+    RemoveVolume,
     SetDesiredState,
     take,
 )
+from swarmpy.core.model.file_versions import config_references, family_of, secret_references
 from swarmpy.core.model.job_status import failures_counted
+from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.service import is_stateful, wanted_slots
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_node, is_ended, keeps_slot
-from swarmpy.core.orchestrator.one_at_a_time import is_alone
+from swarmpy.core.model.volumes import is_made_for_a_slot
 from swarmpy.core.orchestrator.restart import history_needed
-from swarmpy.pb.objects_pb2 import Node, Revision, Service, Task
+from swarmpy.core.orchestrator.stop_first import is_alone
+from swarmpy.core.stack.objects import Rule
+from swarmpy.pb.objects_pb2 import (
+    Config,
+    CronJob,
+    Network,
+    Node,
+    Revision,
+    Secret,
+    Service,
+    Stack,
+    StackRevision,
+    Task,
+    Volume,
+)
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_REMOVE
+
+
+def decide(
+    volume: Volume, nodes: Collection[str], service: Service | None, tasks: Iterable[Task]
+) -> Decision:
+    """Return what becomes of a volume.
+
+    `nodes` are the ids of all there are. `service`, None once it is gone, is the one whose slot's
+    it is, and `tasks` are that service's.
+    """
+    if volume.removing:
+        if any(node_id in nodes for node_id in volume.node_ids):
+            return IN_ORDER
+        return Decision((DeleteRow("volumes", volume.id),))
+    if not is_made_for_a_slot(volume):
+        return IN_ORDER
+    if service is None:
+        goes = volume.spec.when_deleted == VOLUME_RETENTION_DELETE
+    else:
+        goes = volume.spec.when_scaled == VOLUME_RETENTION_DELETE and _is_scaled_away(
+            volume, service, tasks
+        )
+    return Decision((RemoveVolume(volume.id),)) if goes else IN_ORDER
+
+
+def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> bool:
+    if service.removing or not is_stateful(service) or volume.slot in wanted_slots(service):
+        return False
+    return not any(task.slot == volume.slot for task in tasks)
+
+
+Belonging: TypeAlias = Network | Config | Secret | StackRevision | Rule
+
+
+def reap_stack(
+    stack: Stack, belongings: Mapping[str, Iterable[Belonging]], users: Iterable[Service | CronJob]
+) -> Decision:
+    """Return which rows of a removed stack to delete.
+
+    `belongings` are the stack's rows by table, `users` the services and cron jobs of the whole
+    cluster. Nothing goes before the stack's own have; what another stack's uses stays until that
+    has gone, and the stack's own row with it.
+    """
+    others = list(users)
+    if not stack.removing or any(user.stack_id == stack.id for user in others):
+        return IN_ORDER
+    used = {reference for user in others for reference in _references(task_spec(user))}
+    rows = [(table, row) for table, of_table in belongings.items() for row in of_table]
+    free = [
+        (table, row)
+        for table, row in rows
+        if used.isdisjoint((table, name) for name in _names(row))
+    ]
+    deleted = [DeleteRow(table, row.id) for table, row in free]
+    if len(free) == len(rows):
+        deleted.append(DeleteRow("stacks", stack.id))
+    return take((action,) for action in deleted)
+
+
+def _references(task: TaskSpec) -> Iterable[tuple[str, str]]:
+    """Yield (table, name or id) of everything that a task refers to."""
+    for attachment in task.networks:
+        yield "networks", attachment.network
+    for config in config_references(task):
+        yield "configs", config.id or config.name
+    for secret in secret_references(task):
+        yield "secrets", secret.id or secret.name
+
+
+def _names(row: Belonging) -> set[str]:
+    """Return all that a task may call a row by."""
+    names = {row.id, row.spec.name}
+    return {*names, family_of(row)} if isinstance(row, Config | Secret) else names
+
 
 DEFAULT_HISTORY = 5
 """Ended tasks kept per slot, for people, unless the cluster's spec says another number."""

@@ -21,7 +21,7 @@ from swarmpy.core.model.node import takes_new_tasks
 from swarmpy.core.model.service import REPLICATED, mode_of
 from swarmpy.core.model.task import counts_for_service, is_live, keeps_slot
 from swarmpy.core.model.volumes import mounted
-from swarmpy.core.scheduler.attribute import value_of
+from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import Around
 from swarmpy.core.scheduler.node_info import NodeTally, tally
 from swarmpy.core.scheduler.place import must_be_near, place

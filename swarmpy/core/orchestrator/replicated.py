@@ -15,10 +15,8 @@ from itertools import chain, count, islice
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, take
 from swarmpy.core.model.slots import Slot, SlotKey, held_slots
-from swarmpy.core.orchestrator.enforce import next_leave_ms
-from swarmpy.core.orchestrator.eviction import moves
+from swarmpy.core.orchestrator.eviction import moves, next_leave_ms, next_limit_ms
 from swarmpy.core.orchestrator.reaper import remove
-from swarmpy.core.orchestrator.relief import next_limit_ms
 from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_tasks
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 

@@ -39,7 +39,7 @@ from swarmpy.core.model.task import (
     since_ms,
     wants_to_run,
 )
-from swarmpy.core.orchestrator.one_at_a_time import waiting
+from swarmpy.core.orchestrator.stop_first import waiting
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (

@@ -13,12 +13,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, take
-from swarmpy.core.model.present_run import is_of_this_version
+from swarmpy.core.model.service import is_of_this_version
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import has_node, is_live, keeps_slot
-from swarmpy.core.orchestrator.enforce import must_leave, next_leave_ms
-from swarmpy.core.orchestrator.one_at_a_time import waiting
+from swarmpy.core.orchestrator.eviction import must_leave, next_leave_ms
 from swarmpy.core.orchestrator.reaper import remove
+from swarmpy.core.orchestrator.stop_first import waiting
 from swarmpy.core.orchestrator.task_factory import may_make_tasks, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_SHUTDOWN

@@ -18,14 +18,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, take
-from swarmpy.core.model.ordinals import give_name, is_held_back, wanted_slots
+from swarmpy.core.model.service import give_name, is_held_back, wanted_slots
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, keeps_slot
-from swarmpy.core.orchestrator.enforce import next_leave_ms
-from swarmpy.core.orchestrator.eviction import moves
-from swarmpy.core.orchestrator.one_at_a_time import waiting
+from swarmpy.core.orchestrator.eviction import moves, next_leave_ms
 from swarmpy.core.orchestrator.reaper import remove
 from swarmpy.core.orchestrator.restart import may_end
+from swarmpy.core.orchestrator.stop_first import waiting
 from swarmpy.core.orchestrator.task_factory import is_current, may_make_tasks, new_task, successor
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_SHUTDOWN

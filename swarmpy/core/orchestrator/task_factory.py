@@ -9,8 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.ports import is_allocated
 from swarmpy.core.container.images import digests_for, runs_pinned_digests
-from swarmpy.core.model.ordinals import give_name
-from swarmpy.core.model.service import REPLICATED_JOB, is_bare, is_stateful, mode_of
+from swarmpy.core.model.service import REPLICATED_JOB, give_name, is_bare, is_stateful, mode_of
 from swarmpy.core.model.volumes import mounted
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (

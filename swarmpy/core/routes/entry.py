@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.routes.order import Rank, places
+from swarmpy.core.routes.matcher import Rank, places
 from swarmpy.pb.dispatcher_pb2 import Backend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpRoute, PoolShare, RouteBackend, Upstream, UpstreamPool
 from swarmpy.pb.objects_pb2 import Route

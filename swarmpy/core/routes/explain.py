@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from urllib.parse import urlsplit
 
-from swarmpy.core.routes.matcher import Matcher
-from swarmpy.core.routes.rule import Rule, rules_of
+from swarmpy.core.routes.matcher import Matcher, Rule, rules_of
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import host_of, path_of
 from swarmpy.errors import InvalidInput

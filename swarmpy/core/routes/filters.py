@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from swarmpy.core.routes.filter import Filter, Reply
-from swarmpy.core.routes.lines import without
+from swarmpy.core.routes.headers import without
 from swarmpy.core.routes.passwords import PasswordFilter
 from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.ranges import Ranges

@@ -10,7 +10,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from swarmpy.core.routes.filter import Filter, Reply
-from swarmpy.core.routes.lines import without
+from swarmpy.core.routes.headers import without
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import BasicAuth

@@ -6,9 +6,7 @@ import re
 from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.forwarded import Forwarded
-from swarmpy.core.routes.headers import Headers
-from swarmpy.core.routes.lines import TOKEN
+from swarmpy.core.routes.headers import TOKEN, Forwarded, Headers
 from swarmpy.core.routes.url import resolved
 
 _FIRST: Final = re.compile(

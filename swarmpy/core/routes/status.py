@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TypeAlias
 
 from swarmpy.core.routes.entry import weighted
-from swarmpy.core.routes.order import in_order
+from swarmpy.core.routes.matcher import in_order
 from swarmpy.pb.http_pb2 import HttpMatch
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from swarmpy.core.model.diff import changed_keys
 from swarmpy.core.routes.entry import Entry, entries_of
-from swarmpy.core.routes.order import Rank
+from swarmpy.core.routes.matcher import Rank
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,

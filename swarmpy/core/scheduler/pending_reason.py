@@ -2,16 +2,72 @@
 
 The text is written down for each task that waits, so it says what is needed and leaves out what is
 free: that changes with every task. `swarmpy why` has those numbers, for each node.
+
+Says why a task waits whose volumes keep it on one node: nothing else will do, so what helps is
+to repair that node, or to reattach the volumes if the machine has rejoined as a new node.
+
+Tells people, once, that tasks of a service have begun to wait for a node, and why.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
+from swarmpy.core.model.actions import Action, SetPendingReason
+from swarmpy.core.model.events import Tell, of_task
+from swarmpy.core.model.node import is_down
 from swarmpy.core.scheduler.filters.base import Filter, Need
+from swarmpy.core.scheduler.filters.node import Ready
 from swarmpy.core.scheduler.filters.pipeline import FILTERS, asked
 from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.pb.objects_pb2 import Task
+
+
+def begin_to_wait(
+    actions: Iterable[Action],
+    get: Callable[[str], Task],
+    tasks_of: Callable[[str], Iterable[Task]],
+) -> Iterator[Tell]:
+    """Yield an event for each service of which no task waited before these actions.
+
+    `get` returns a task by its id, `tasks_of` those of a service's.
+    """
+    seen: set[str] = set()
+    for action in actions:
+        if not isinstance(action, SetPendingReason):
+            continue
+        task = get(action.task_id)
+        if task.service_id in seen:
+            continue
+        seen.add(task.service_id)
+        if not any(one.pending_reason for one in tasks_of(task.service_id)):
+            yield of_task(task, "NoNode", action.reason, warning=True)
+
+
+_READY = Ready()
+
+
+def bound_reason(need: Need, task: Task, on: NodeTally | None) -> str:
+    """Return in one line where the task's volumes are and what that node lacks."""
+    names = task.bound_by.split(", ")
+    volumes = f"volume {names[0]} is" if len(names) == 1 else f"volumes {task.bound_by} are"
+    commands = " and ".join(f"`swarmpy volume reattach {name} NODE`" for name in names)
+    reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
+    if on is None:
+        return (
+            f"{volumes} on node {task.node_id}, which is not in the swarm any more; join the "
+            "machine that has the data and stop its old containers; if this task still waits, "
+            f"{reattach}"
+        )
+    where = f"{volumes} on node {on.name}"
+    if not _READY.passes(need, on):
+        waits = f"{where}, which {_READY.sentence(need, on)}; {_READY.help(need, on)}"
+        may_have_left = is_down(on.node) and not on.node.status.engine_silence
+        return f"{waits}, or, if it rejoined as a new node, {reattach}" if may_have_left else waits
+    lacking = [one.wish(need) for one in asked(FILTERS, need) if not one.passes(need, on)]
+    return f"{where}, which takes no more; needs {', '.join(lacking) or 'a moment'}"
+
 
 Miss: TypeAlias = tuple[NodeTally, Sequence[Filter]]
 """A node, and the filters that refuse it."""

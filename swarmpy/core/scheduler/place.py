@@ -17,9 +17,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.task import keeps_slot
-from swarmpy.core.scheduler.bound import bound_reason
 from swarmpy.core.scheduler.context import NOTHING_AROUND, Around
-from swarmpy.core.scheduler.domains import Domains
 from swarmpy.core.scheduler.filters.base import Need
 from swarmpy.core.scheduler.filters.pipeline import (
     FILTERS,
@@ -28,12 +26,11 @@ from swarmpy.core.scheduler.filters.pipeline import (
     asked,
     pass_all,
 )
-from swarmpy.core.scheduler.load import Load, host_ports, load_of
-from swarmpy.core.scheduler.node_info import NodeTally
-from swarmpy.core.scheduler.pending_reason import pending_reason
+from swarmpy.core.scheduler.node_info import Load, NodeTally, host_ports, load_of
+from swarmpy.core.scheduler.pending_reason import bound_reason, pending_reason
 from swarmpy.core.scheduler.score import Ranking
-from swarmpy.core.scheduler.spread import Rules
-from swarmpy.core.scheduler.spread_spread import Branch, Layout
+from swarmpy.core.scheduler.spread import Branch, Layout, Rules
+from swarmpy.core.scheduler.topology import Domains
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 

@@ -13,12 +13,11 @@ from itertools import count, islice
 from swarmpy.core.allocator.volume_affinity import Homes
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.ordinals import wanted_slots
-from swarmpy.core.model.service import mode_of, size_of
+from swarmpy.core.model.service import mode_of, size_of, wanted_slots
 from swarmpy.core.model.slots import SlotKey, key_of
 from swarmpy.core.model.task import keeps_slot
 from swarmpy.core.model.volumes import Find, Home, uses
-from swarmpy.core.orchestrator.enforce import takes_tasks
+from swarmpy.core.orchestrator.eviction import takes_tasks
 from swarmpy.core.orchestrator.task_factory import is_current, new_task
 from swarmpy.core.scheduler.context import Around
 from swarmpy.core.scheduler.node_info import NodeTally, tally

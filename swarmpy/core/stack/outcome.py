@@ -18,10 +18,8 @@ from dataclasses import dataclass
 
 from swarmpy.core.model.events import seconds, task_name, why_ended
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.ordinals import is_held_back
 from swarmpy.core.model.pod import crash_loop
-from swarmpy.core.model.present_run import recorded
-from swarmpy.core.model.service import is_job, size_of
+from swarmpy.core.model.service import is_held_back, is_job, recorded, size_of
 from swarmpy.core.model.slots import Slot, held_slots
 from swarmpy.core.model.task import has_completed, has_failed, is_ready, readiness_since_ms
 from swarmpy.core.orchestrator.restart import may_end

@@ -18,9 +18,13 @@ from swarmpy.core.model.references import Names, files_of, networks_of, resolve_
 from swarmpy.core.stack.files import FilePlan, plan_files
 from swarmpy.core.stack.networks import plan_networks, refuse_if_used
 from swarmpy.core.stack.objects import Rule, RulePlan, plan_rules
-from swarmpy.core.stack.services import files_of_tasks, plan_services, refuse_unknown_dependencies
+from swarmpy.core.stack.services import (
+    files_of_tasks,
+    plan_cron_jobs,
+    plan_services,
+    refuse_unknown_dependencies,
+)
 from swarmpy.core.stack.spec_diff import differences
-from swarmpy.core.stack.stack_cron_jobs import plan_cron_jobs
 from swarmpy.core.stack.volumes import plan_volumes, refuse_misused
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (

@@ -1,18 +1,193 @@
-"""Which services of a stack to make, to update and to remove."""
+"""Which services of a stack to make, to update and to remove.
+
+What is said of services apart from their own manifest: how they scale, how many may be away.
+
+It stays when a service's manifest is applied again, which knows nothing of it.
+
+Which cron jobs of a stack to make, to update and to remove.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Literal, TypeAlias
 
+from swarmpy.core.model.labels import selects
 from swarmpy.core.model.references import Names, file_references, resolve_references
 from swarmpy.core.model.service import mode_of, resize, size_of
-from swarmpy.core.orchestrator.start_order import refuse_circle
+from swarmpy.core.orchestrator.depends_on import refuse_circle
 from swarmpy.core.validation.stack import validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, NotFound
-from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.control_pb2 import ServiceCare, StackChange
+from swarmpy.pb.objects_pb2 import CronJob, Service, Task
+from swarmpy.pb.specs_pb2 import CronJobSpec, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+
+
+@dataclass(frozen=True, slots=True)
+class CronJobPlan:
+    create: tuple[CronJob, ...]
+    update: tuple[tuple[str, CronJobSpec], ...]
+    leaving: tuple[CronJob, ...]
+    others: tuple[CronJob, ...]
+    """Cron jobs that the manifest does not name, and that stay."""
+    actions: dict[str, str]
+    """Name -> "created", "updated", "unchanged" or "removed"."""
+    jobs: tuple[ServiceSpec, ...]
+    """What the runs of all cron jobs that stay will be."""
+
+
+def plan_cron_jobs(
+    wanted: Sequence[CronJobSpec],
+    present: Sequence[CronJob],
+    stack_id: str,
+    names: Names,
+    new_id: Callable[[], str],
+    leaves: Callable[[str], bool],
+) -> CronJobPlan:
+    """Return what becomes of a stack's cron jobs; what they run is resolved by `names`. What is not
+    wanted goes if `leaves` its name.
+
+    Raises:
+        AlreadyExists: a cron job outside the stack has one of the names.
+        InUse: a cron job of this name is still being removed.
+        NotFound: a job refers to what does not exist.
+    """
+    by_name = {row.spec.name: row for row in present}
+    create: list[CronJob] = []
+    update: list[tuple[str, CronJobSpec]] = []
+    actions: dict[str, str] = {}
+    kept: list[CronJobSpec] = []
+    for spec in wanted:
+        resolved = resolve_cron_job(spec, names)
+        kept.append(resolved)
+        row = by_name.get(spec.name)
+        if row is None:
+            create.append(CronJob(id=new_id(), stack_id=stack_id, spec=resolved))
+            actions[spec.name] = "created"
+            continue
+        _refuse_taken_by_service(row, stack_id)
+        actions[spec.name] = "unchanged" if row.spec == resolved else "updated"
+        if row.spec != resolved:
+            update.append((row.id, resolved))
+    unnamed = [row for row in present if row.spec.name not in actions]
+    leaving = [row for row in unnamed if row.stack_id == stack_id and leaves(row.spec.name)]
+    actions.update((row.spec.name, "removed") for row in leaving)
+    others = tuple(row for row in unnamed if row.spec.name not in actions)
+    return CronJobPlan(
+        tuple(create),
+        tuple(update),
+        tuple(leaving),
+        others,
+        actions,
+        tuple(spec.job for spec in [*kept, *(row.spec for row in others)]),
+    )
+
+
+def resolve_cron_job(spec: CronJobSpec, names: Names) -> CronJobSpec:
+    """Return a copy of `spec` whose job carries ids, as `resolve_references` does.
+
+    Raises:
+        NotFound: one line for each name that nothing has.
+    """
+    resolved = CronJobSpec()
+    resolved.CopyFrom(spec)
+    resolved.job.CopyFrom(resolve_references(spec.job, names))
+    return resolved
+
+
+def _refuse_taken_by_service(row: CronJob, stack_id: str) -> None:
+    if row.stack_id != stack_id:
+        raise AlreadyExists(
+            f"a cron job named {row.spec.name!r} exists already, and not in this stack",
+            remedy=f"name it otherwise, or remove it: swarmpy cronjob rm {row.spec.name}",
+        )
+    if row.removing:
+        raise InUse(
+            f"cron job {row.spec.name!r} is still being removed",
+            remedy=f"deploy again when it is gone: swarmpy cronjob inspect {row.spec.name}",
+        )
+
+
+Field: TypeAlias = Literal["autoscale", "disruption"]
+FIELDS: Mapping[Field, str] = {"autoscale": "autoscaler", "disruption": "disruption budget"}
+"""Field of a ServiceSpec, and of a ServiceCare -> what people call the object that says it."""
+
+
+def keep_care(spec: StackSpec, rows: Mapping[str, Service], unsized: Collection[str]) -> None:
+    """Let the services of `spec` keep what was said of them apart, and `unsized` ones their size.
+
+    `rows` are the stack's present services by name.
+    """
+    for service in spec.services:
+        row = rows.get(service.name)
+        if row is None:
+            continue
+        for field in FIELDS:
+            if row.spec.HasField(field) and not service.HasField(field):
+                getattr(service, field).CopyFrom(getattr(row.spec, field))
+        mode = service.WhichOneof("mode") or ""
+        if service.name in unsized and row.spec.WhichOneof("mode") == mode:
+            getattr(service, mode).replicas = getattr(row.spec, mode).replicas
+
+
+def take_care(
+    spec: StackSpec, rows: Mapping[str, Service], care: Iterable[ServiceCare]
+) -> list[StackChange]:
+    """Write to the services of `spec` what `care` says of them; return what that changes.
+
+    Present services that `spec` does not name are added to it, as they are but for that.
+
+    Raises:
+        NotFound: it is said of no service.
+    """
+    changes = []
+    for one in care:
+        named = {service.name for service in spec.services}
+        others = [row.spec for name, row in rows.items() if name not in named]
+        spec.services.extend(other for other in others if _means(one, other))
+        meant = [service for service in spec.services if _means(one, service)]
+        if not meant:
+            raise _nobody(one)
+        actions = {_take(one, service, rows.get(service.name)) for service in meant}
+        action = "updated" if len(actions) > 1 else actions.pop()
+        kind, name = _said_by(one)
+        changes.append(StackChange(kind=kind, name=name, action=action))
+    return changes
+
+
+def _take(care: ServiceCare, service: ServiceSpec, row: Service | None) -> str:
+    """Write it to one service, and say what that is to it."""
+    [field] = [name for name in FIELDS if care.HasField(name)]
+    said = getattr(care, field)
+    getattr(service, field).CopyFrom(said)
+    if row is None or not row.spec.HasField(field):
+        return "created"
+    return "unchanged" if getattr(row.spec, field) == said else "updated"
+
+
+def _means(care: ServiceCare, service: ServiceSpec) -> bool:
+    if care.service:
+        return service.name == care.service
+    return selects(care.tasks, service.task.labels)
+
+
+def _said_by(care: ServiceCare) -> tuple[str, str]:
+    """Return the kind and the name of what says it."""
+    [found] = [
+        (noun, getattr(care, field).name) for field, noun in FIELDS.items() if care.HasField(field)
+    ]
+    return found
+
+
+def _nobody(care: ServiceCare) -> NotFound:
+    whom = f"service {care.service!r}" if care.service else "services with its labels"
+    kind, name = _said_by(care)
+    return NotFound(
+        f"{kind} {name!r} is for {whom}, and there is none",
+        remedy="apply that first, or in the same command",
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,8 +27,8 @@ from swarmpy.core.model.task import (
     readiness_since_ms,
     since_ms,
 )
-from swarmpy.core.orchestrator.one_at_a_time import waits_until_told
 from swarmpy.core.orchestrator.restart import may_end
+from swarmpy.core.orchestrator.stop_first import waits_until_told
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 

@@ -35,10 +35,9 @@ from swarmpy.core.model.slots import key_of
 from swarmpy.core.model.task import keeps_slot
 from swarmpy.core.orchestrator.stop_first import starts
 from swarmpy.core.orchestrator.task_factory import is_current, may_make_tasks
-from swarmpy.core.update.batch import next_batch
 from swarmpy.core.update.progress import Progress
 from swarmpy.core.update.status import complete, fail
-from swarmpy.core.update.strategies import has_budgets, within_budgets
+from swarmpy.core.update.strategies import has_budgets, next_batch, within_budgets
 from swarmpy.core.update.update import SETTLED, Update, look
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN

@@ -14,6 +14,8 @@ There are no batches: what one slot gives back, the next takes in the same look.
 told to stop counts for nothing any more.
 
 Source: Kubernetes, Deployment v1, strategy.rollingUpdate.
+
+Moves one batch of slots to the new spec.
 """
 
 from __future__ import annotations
@@ -21,12 +23,50 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import ceil, floor
 
-from swarmpy.core.model.actions import Action
-from swarmpy.core.model.task import counts_for_service, is_live
-from swarmpy.core.update.batch import start_first, stop_first
+from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
+from swarmpy.core.model.slots import Slot
+from swarmpy.core.model.task import counts_for_service, has_node, is_live
+from swarmpy.core.orchestrator.stop_first import limit_ms, waiting
+from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.update.progress import SlotProgress, Stage
 from swarmpy.core.update.update import Update
-from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, Budget, UpdateConfig
+
+
+def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
+    """Yield a step for each slot of the next batch."""
+    following = update.in_order
+    for slot in following[: batch_size(update.config)]:
+        if update.config.order == UPDATE_ORDER_START_FIRST:
+            yield start_first(update, slot)
+        else:
+            yield stop_first(update, slot)
+
+
+def batch_size(config: UpdateConfig) -> int:
+    """Return how many slots move at once."""
+    return config.parallelism or 1
+
+
+def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
+    """Make the new task; what holds the slot goes on until that has proven itself."""
+    new = new_task(update.service, slot=slot.number, node_id=slot.node_id)
+    return (CreateTask(waiting(new, slot.tasks)),)
+
+
+def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
+    """Stop what holds the slot; the new task is prepared meanwhile and waits for the end."""
+    stopping = [task for task in slot.tasks if is_live(task) and has_node(task)]
+    new = new_task(
+        update.service,
+        slot=slot.number,
+        node_id=slot.node_id,
+        start_after_ms=limit_ms(stopping, update.now_ms) if stopping else 0,
+        stop_first=bool(stopping),
+    )
+    stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
+    return (*stops, CreateTask(waiting(new, slot.tasks)))
+
 
 _ROUNDED_OFF = 1e-9
 """A ratio of 0.3 of 10 slots is 3, whatever floats make of it."""

@@ -6,8 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.ordinals import is_held_back
-from swarmpy.core.model.service import is_stateful
+from swarmpy.core.model.service import is_held_back, is_stateful
 from swarmpy.core.model.slots import Slot, key_of
 from swarmpy.core.update.progress import Progress, Stage, Yardstick, progress_of
 from swarmpy.pb.objects_pb2 import (

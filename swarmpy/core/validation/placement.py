@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 
-from swarmpy.core.scheduler.attribute import KEYS, is_key
-from swarmpy.core.scheduler.constraint import parse
+from swarmpy.core.scheduler.constraint import KEYS, is_key, parse
 from swarmpy.core.validation.errors import Faults
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import (

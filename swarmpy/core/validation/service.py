@@ -1,27 +1,103 @@
-"""Checks what a spec says about a service beyond its tasks."""
+"""Checks what a spec says about a cron job: its times, its runs, and what each run is.
+
+Checks what a spec says about a service beyond its tasks.
+
+Checks how a stateful service keeps its tasks.
+
+Checks how a service is to be autoscaled.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.protocol import KNOWN
+from swarmpy.core.model.requests import reservations_of
+from swarmpy.core.model.service import AUTOSCALED
+from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.validation.errors import REPLICAS_MAX, Faults
-from swarmpy.core.validation.task import check_job_restart
-from swarmpy.core.validation.update import check_updates
-from swarmpy.core.validation.validate_autoscale import check_autoscale
-from swarmpy.core.validation.validate_disruption import PRIORITY_MAX, check_disruption
-from swarmpy.core.validation.validate_stateful import check_no_double, check_stateful
-from swarmpy.core.validation.validate_task import check_task
-from swarmpy.pb.specs_pb2 import DependencyCondition, ServiceSpec
+from swarmpy.core.validation.task import check_job_restart, check_task
+from swarmpy.core.validation.update import PRIORITY_MAX, check_disruption, check_updates
+from swarmpy.pb.specs_pb2 import ConcurrencyPolicy, CronJobSpec, DependencyCondition, ServiceSpec
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_TCP,
     PUBLISH_MODE_MESH,
     PUBLISH_MODE_ROUTED,
+    UPDATE_ORDER_START_FIRST,
     PortConfig,
     Protocol,
     PublishMode,
 )
+
+RATIO_MAX = 10.0
+"""Of what is reserved; limits may be higher than that."""
+
+
+def check_autoscale(spec: ServiceSpec, faults: Faults) -> None:
+    """Note everything that is wrong with `spec.autoscale`."""
+    config = spec.autoscale
+    if spec.WhichOneof("mode") not in AUTOSCALED:
+        expected = "none: only replicated and stateful services scale themselves"
+        faults.add("", "is given", expected, "remove it")
+    faults.check_number("min_replicas", config.min_replicas, 1, REPLICAS_MAX)
+    faults.check_number("max_replicas", config.max_replicas, 1, REPLICAS_MAX)
+    if config.min_replicas > config.max_replicas:
+        what = f"is {config.min_replicas}, more than max_replicas, {config.max_replicas}"
+        faults.add("min_replicas", what, "at most that", "lower it, or raise max_replicas")
+    if not config.cpu_ratio and not config.memory_ratio:
+        faults.add("", "has no aim", "cpu_ratio or memory_ratio", "set one of them")
+    for field, of in (("cpu_ratio", "nano_cpus"), ("memory_ratio", "memory_bytes")):
+        faults.check_number(field, getattr(config, field), 0, RATIO_MAX)
+        measure = getattr(reservations_of(spec.task), of) or getattr(spec.task.limits, of)
+        if getattr(config, field) and not measure:
+            expected = f"task.reservations.{of} or task.limits.{of} to measure it by"
+            faults.add(field, "is an aim", expected, "reserve some, or set a limit")
+    faults.check_number("tolerance", config.tolerance, 0, 1)
+    faults.check_duration("scale_down_window_s", config.scale_down_window_s)
+    faults.check_duration("scale_up_window_s", config.scale_up_window_s)
+
+
+HOSTNAME_MAX = 56
+"""Of what hostnames begin with: a system takes 64, and the ordinal comes after it."""
+_HOSTNAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?")
+
+
+def check_stateful(spec: ServiceSpec, faults: Faults) -> None:
+    """Note what is wrong with `spec.stateful`, and with its updates."""
+    mode, at = spec.stateful, faults.under("stateful")
+    at.check_number("replicas", mode.replicas, 0, REPLICAS_MAX)
+    at.check_number("first_ordinal", mode.first_ordinal, 0, REPLICAS_MAX)
+    at.check_number("partition", mode.partition, 0, 2 * REPLICAS_MAX)
+    if mode.hostname and not _HOSTNAME.fullmatch(mode.hostname):
+        at.add("hostname", f"is {mode.hostname!r}", "what a host's name begins with", "correct it")
+    if len(mode.hostname or spec.name) > HOSTNAME_MAX:
+        expected = f"at most {HOSTNAME_MAX}: an ordinal follows"
+        length = len(mode.hostname or spec.name)
+        at.add("hostname", f"has {length} characters", expected, "give a shorter one")
+    check_no_double(spec, faults)
+
+
+def check_no_double(spec: ServiceSpec, faults: Faults) -> None:
+    """Note what would let an update run two tasks of one name."""
+    for field in ("update", "rollback"):
+        config = getattr(spec, field)
+        if config.order == UPDATE_ORDER_START_FIRST:
+            faults.add(
+                f"{field}.order",
+                "is start-first, which would run two tasks of one name",
+                "stop-first where tasks have names",
+                "change it",
+            )
+        if config.max_surge.count or config.max_surge.ratio:
+            faults.add(
+                f"{field}.max_surge",
+                "is more than 0, which would run two tasks of one name",
+                "none where tasks have names",
+                "use max_unavailable",
+            )
+
 
 FAILURES_MAX = 1000
 """Of one run of a job: their tasks are kept as long as it is."""
@@ -151,3 +227,39 @@ def _check_way_in(port: PortConfig, faults: Faults) -> None:
         if getattr(port, field) and port.mode != PUBLISH_MODE_MESH:
             what = "none: whoever comes there is seen as he is"
             faults.add(field, "is asked for", what, "remove it, or publish the port")
+
+
+NAME_MAX = 52
+"""A run adds a hyphen and a number to it."""
+HISTORY_MAX = 100
+
+
+def check_cron_job(spec: CronJobSpec, faults: Faults) -> None:
+    """Note everything that is wrong with a cron job's spec."""
+    faults.check_name("name", spec.name)
+    if len(spec.name) > NAME_MAX:
+        faults.add("name", f"has {len(spec.name)} characters", f"at most {NAME_MAX}", "shorten it")
+    faults.check_read("schedule", lambda: parse(spec.schedule, ""))
+    faults.check_read("time_zone", lambda: parse("@daily", spec.time_zone))
+    if spec.concurrency_policy not in ConcurrencyPolicy.values():
+        what = f"is {spec.concurrency_policy}"
+        faults.add("concurrency_policy", what, "allow, forbid or replace", "correct it")
+    faults.check_duration("starting_deadline_s", spec.starting_deadline_s)
+    faults.check_number("successful_history", spec.successful_history, 0, HISTORY_MAX)
+    faults.check_number("failed_history", spec.failed_history, 0, HISTORY_MAX)
+    _check_cron_job_template(spec, faults.under("job"))
+
+
+def _check_cron_job_template(spec: CronJobSpec, faults: Faults) -> None:
+    if spec.job.name:
+        faults.add("name", f"is {spec.job.name!r}", "none", "remove it: each run has its own")
+    if spec.job.WhichOneof("mode") not in {"replicated_job", "global_job"}:
+        faults.add("mode", "is no job", "replicated_job or global_job", "set one of them")
+    if spec.job.endpoint.ports:
+        faults.add("endpoint.ports", "is given", "none", "remove it: runs publish no ports")
+    run = ServiceSpec()
+    run.CopyFrom(spec.job)
+    run.name = "run"
+    if run.WhichOneof("mode") is None:
+        run.global_job.SetInParent()  # that it is missing has been said
+    check_service(run, faults)

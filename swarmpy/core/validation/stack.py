@@ -7,19 +7,15 @@ from collections.abc import Sequence
 from swarmpy.core.allocator.ports import share_address
 from swarmpy.core.cluster.settings import check_settings
 from swarmpy.core.model.events import port_name
-from swarmpy.core.orchestrator.start_order import check_order
+from swarmpy.core.orchestrator.depends_on import check_order
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
 from swarmpy.core.validation.errors import Faults
-from swarmpy.core.validation.files import check_data
-from swarmpy.core.validation.network import check_balancer
+from swarmpy.core.validation.files import check_data, check_volume
+from swarmpy.core.validation.network import check_balancer, check_network, check_policy
 from swarmpy.core.validation.placement import check_taint
 from swarmpy.core.validation.route import check_route
-from swarmpy.core.validation.service import check_service
-from swarmpy.core.validation.validate_cron import check_cron_job
-from swarmpy.core.validation.validate_disruption import check_maintenance
-from swarmpy.core.validation.validate_network import check_network
-from swarmpy.core.validation.validate_policy import check_policy
-from swarmpy.core.validation.validate_volume import check_volume
+from swarmpy.core.validation.service import check_cron_job, check_service
+from swarmpy.core.validation.update import check_maintenance
 from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import (

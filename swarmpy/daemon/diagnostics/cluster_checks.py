@@ -1,17 +1,44 @@
-"""The doctor check for accounts to which no Pod Security Standard applies."""
+"""The doctor check for accounts to which no Pod Security Standard applies.
+
+Finds the nodes that the leader refuses because of their protocol versions, for `doctor`.
+"""
 
 from __future__ import annotations
 
+import asyncio
+from pathlib import Path
+
+from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
 from swarmpy.client.sync import SyncClient
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.model.node import is_incompatible
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
-from swarmpy.manager.auth.rbac import namespace_of
-from swarmpy.manager.auth.rights import rights_of
+from swarmpy.manager.auth.rbac import namespace_of, rights_of
 from swarmpy.rpc.grpc_transport import answers
 from swarmpy.store.view import View
+
+TIMEOUT_S = 5.0
+
+
+def incompatibilities(socket_path: Path) -> list[str]:
+    """Return the reason for each refused node.
+
+    The list is empty on a worker and without a leader, because neither can list nodes.
+    """
+    try:
+        return asyncio.run(_list(socket_path))
+    except (SwarmPyError, TimeoutError):
+        return []
+
+
+async def _list(socket_path: Path) -> list[str]:
+    async with asyncio.timeout(TIMEOUT_S), await Client.connect(f"unix://{socket_path}") as client:
+        nodes = (await client.nodes()).nodes
+    return [node.status.incompatibility for node in nodes if is_incompatible(node)]
+
 
 TABLES = ("stacks", "accounts", "roles", "role_bindings")
 NAMES_SHOWN = 3

@@ -14,9 +14,8 @@ from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
-from swarmpy.daemon.diagnostics.cluster_checks import pod_security_warnings
+from swarmpy.daemon.diagnostics.cluster_checks import incompatibilities, pod_security_warnings
 from swarmpy.daemon.diagnostics.conditions import Reason
-from swarmpy.daemon.diagnostics.incompatible_nodes import incompatibilities
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.keys.renewal import validity_problem
 from swarmpy.daemon.roles.backends import encryption, needs_overlays, why_unable
@@ -27,7 +26,7 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import answers
-from swarmpy.runtime.docker.detect import engine_version
+from swarmpy.runtime.docker.client import engine_version
 from swarmpy.security.node_identity import StoredIdentity
 
 FREE_BYTES_MIN = 1 << 30

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import structlog
 
-from swarmpy.agent.session_state import SessionState
+from swarmpy.agent.session import SessionState
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime

@@ -18,12 +18,11 @@ from swarmpy.daemon.keys.data_key_file import RaftKeys
 from swarmpy.daemon.keys.rewrap import KeyDuty
 from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
-from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreAtHome
 from swarmpy.daemon.roles.gossip import GossipPart, tell_of_managers
 from swarmpy.daemon.roles.kubernetes_port import serve_kubernetes
-from swarmpy.daemon.roles.local_service import NotLocked, serve_lock
+from swarmpy.daemon.roles.locked import NotLocked, serve_lock
 from swarmpy.daemon.roles.raft_port import RaftPort
-from swarmpy.daemon.roles.threads import SideLoop
+from swarmpy.daemon.roles.threads import ConsensusThread, SideLoop, StoreAtHome
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError

@@ -1,4 +1,13 @@
-"""An event loop on a thread of its own, for work that the main loop's stalls must not hold up.
+"""Consensus on a thread of its own: a control loop that thinks for long costs no election.
+
+home: API, store, loops                    side: Raft, its network, the cluster port
+propose, read_barrier, members  ────────>  RaftNode
+store.apply, restore            <────────  in the order of the log
+leadership                      <────────  after what was applied before it
+
+The node's name server on a thread of its own: no control loop's thinking delays an answer.
+
+An event loop on a thread of its own, for work that the main loop's stalls must not hold up.
 
 home loop                                side loop
 await side.run(work)  ── a task there ──>  work
@@ -11,9 +20,17 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
+
+from swarmpy.core.dns.zone import Book
+from swarmpy.dataplane.dns import DnsServer
+from swarmpy.interfaces import Leadership
+from swarmpy.raft.leadership import LeadershipWatch
+from swarmpy.raft.node import RaftNode
+from swarmpy.store.store import Store
+from swarmpy.task_group import TaskGroup
 
 T = TypeVar("T")
 
@@ -133,3 +150,137 @@ async def _run_on(
             tasks[0].exception()  # looked at: the caller's cancellation is what counts
         raise
     return tasks[0].result()
+
+
+class NamesThread:
+    """Implements `seams.NameServer` at home. `run` in the parent's TaskGroup."""
+
+    def __init__(self, server: DnsServer) -> None:
+        self._server = server
+        self._side = SideLoop("names")
+        self._runs = asyncio.Event()
+        self._asking = asyncio.Lock()
+        """Held while something runs on the thread, which must not end before."""
+
+    async def run(self) -> None:
+        """Answer until cancelled."""
+        async with self._side.running():
+            self._runs.set()
+            try:
+                await self._side.run(self._server.run())
+            finally:
+                self._runs.clear()
+                async with self._asking:
+                    pass
+
+    # --- seams.NameServer
+
+    def install(self, book: Book) -> None:
+        self._server.install(book)
+
+    async def serve(self, network_id: str, address: str) -> str:
+        if self._server.serves(network_id, address):
+            return ""
+        async with self._asking:
+            if not self._runs.is_set():
+                return "the name server does not run"
+            return await self._side.run(self._server.serve(network_id, address))
+
+    async def keep(self, network_ids: Collection[str]) -> None:
+        if self._server.serves_only(network_ids):
+            return
+        async with self._asking:
+            if self._runs.is_set():
+                await self._side.run(self._server.keep(network_ids))
+
+
+class StoreAtHome:
+    """Implements `seams.StateMachine` on the side loop, for a store that lives at home."""
+
+    def __init__(self, store: Store, side: SideLoop) -> None:
+        self._store = store
+        self._side = side
+
+    def apply(self, index: int, entry: bytes) -> None:
+        self._side.post(lambda: self._store.apply(index, entry))
+
+    async def snapshot(self) -> Iterable[bytes]:
+        """Return the state after everything that was applied here, which home may yet have to do.
+
+        The pieces are made on the side loop: rows in a snapshot are written to by nobody.
+        """
+        return await self._side.ask(self._store.as_bytes)
+
+    def restore(self, pieces: Iterable[bytes]) -> None:
+        whole = list(pieces)
+        self._side.post(lambda: self._store.restore(whole))
+
+
+class ConsensusThread:
+    """Implements `seams.Consensus` at home. `run` in the parent's TaskGroup."""
+
+    def __init__(self, node: RaftNode, side: SideLoop) -> None:
+        self._node = node
+        self._side = side
+        self._leadership = LeadershipWatch(0)
+
+    async def run(self) -> None:
+        """Take part until cancelled. Raises as `RaftNode.run`; or AssertionError, when the
+        state machine could not apply what it must.
+        """
+        async with TaskGroup() as tasks:
+            watching = tasks.create_task(self._side.until_a_post_fails())
+            try:
+                await self._side.run(self._take_part())
+            finally:
+                watching.cancel()
+
+    async def _take_part(self) -> None:
+        async with TaskGroup() as tasks:
+            telling = tasks.create_task(self._tell_leadership())
+            try:
+                await self._node.run()
+            finally:
+                telling.cancel()
+                self._side.post(lambda: self._publish(self._node.leadership))
+
+    async def _tell_leadership(self) -> None:
+        async for leadership in self._node.watch_leadership():
+            self._side.post(lambda now=leadership: self._publish(now))  # type: ignore[misc]
+
+    def _publish(self, leadership: Leadership) -> None:
+        self._leadership.publish(leadership)
+
+    # --- seams.Consensus
+
+    @property
+    def node_id(self) -> str:
+        return self._node.node_id
+
+    @property
+    def leadership(self) -> Leadership:
+        return self._leadership.now
+
+    def watch_leadership(self) -> AsyncIterator[Leadership]:
+        return self._leadership.watch()
+
+    def members(self) -> Mapping[str, str]:
+        return self._node.members()
+
+    def reachable(self) -> frozenset[str]:
+        return self._node.reachable()
+
+    async def propose(self, entry: bytes) -> int:
+        return await self._side.run(self._node.propose(entry))
+
+    async def read_barrier(self) -> None:
+        await self._side.run(self._node.read_barrier())
+
+    async def add_member(self, node_id: str, address: str) -> None:
+        await self._side.run(self._node.add_member(node_id, address))
+
+    async def remove_member(self, node_id: str) -> None:
+        await self._side.run(self._node.remove_member(node_id))
+
+    async def transfer_leadership(self) -> None:
+        await self._side.run(self._node.transfer_leadership())

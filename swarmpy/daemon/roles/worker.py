@@ -9,8 +9,7 @@ import grpc
 
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.roles.local_service import NotLocked, serve_lock
-from swarmpy.daemon.roles.refusal import refuse_control
+from swarmpy.daemon.roles.locked import NotLocked, refuse_control, serve_lock
 from swarmpy.errors import WrongState
 from swarmpy.rpc.grpc_transport import serve_local
 

@@ -14,12 +14,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarmpy.gossip.swim.context import PACKET_BYTES, Desk
-from swarmpy.gossip.swim.fingerprint import SHORT
-from swarmpy.gossip.swim.member import Member
-from swarmpy.gossip.swim.recent import Recent
-from swarmpy.gossip.swim.roster import Roster
+from swarmpy.gossip.swim.member import SHORT, Member
+from swarmpy.gossip.swim.membership import Roster
 from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
-from swarmpy.gossip.swim.table import Table
+from swarmpy.gossip.swim.table import Recent, Table
 from swarmpy.pb.gossip_pb2 import (
     GossipDigest,
     GossipEndpoint,

@@ -1,13 +1,20 @@
-"""What all parts of one node's gossip share: settings, chance, and the trays for what goes out."""
+"""What all parts of one node's gossip share: settings, chance, and the trays for what goes out.
+
+What gossip wants sent: datagrams, and requests that open a stream.
+
+Where gossip's choices come from: outside, so that a seed replays them.
+"""
 
 from __future__ import annotations
 
+from collections.abc import MutableSequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
 from swarmpy.core.cluster.gossip_profile import Profile
 from swarmpy.gossip.swim.broadcasts import Rumours
-from swarmpy.gossip.swim.chance import Chance
 from swarmpy.gossip.swim.events import Event
-from swarmpy.gossip.swim.health import Health
-from swarmpy.gossip.swim.outbox import Datagram, StreamRequest
+from swarmpy.gossip.swim.local_health import Health
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,
     GossipFrame,
@@ -15,6 +22,46 @@ from swarmpy.pb.gossip_pb2 import (
     GossipPacket,
     GossipRumour,
 )
+
+
+class Chance(Protocol):
+    """Part of `random.Random`."""
+
+    def random(self) -> float:
+        """Return a number in [0, 1)."""
+
+    def shuffle(self, x: MutableSequence[Any], /) -> None:
+        """Put `x` into a random order, in place."""
+
+
+@dataclass(frozen=True, slots=True)
+class Datagram:
+    """One packet to one address; may be lost."""
+
+    address: str
+    packet: GossipPacket
+
+
+@dataclass(frozen=True, slots=True)
+class StreamRequest:
+    """One frame to be sent on a stream to an address.
+
+    Every frame that comes back on it goes to `Gossip.receive_stream`, and what that returns
+    back on the stream, until either side has nothing more to say or some seconds passed.
+    That the stream fails needs no telling.
+    """
+
+    address: str
+    frame: GossipFrame
+
+
+@dataclass(frozen=True, slots=True)
+class Outbox:
+    """All that is to be sent now, in order."""
+
+    datagrams: tuple[Datagram, ...]
+    streams: tuple[StreamRequest, ...]
+
 
 OVERHEAD_BYTES = 29 + 28
 """Of a packet: what seals it, and the headers of UDP and IP."""

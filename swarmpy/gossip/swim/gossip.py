@@ -15,17 +15,13 @@ from dataclasses import dataclass
 from swarmpy.core.cluster.gossip_profile import Profile
 from swarmpy.gossip.swim import validate
 from swarmpy.gossip.swim.anti_entropy import Differences
-from swarmpy.gossip.swim.chance import Chance
-from swarmpy.gossip.swim.context import Desk
+from swarmpy.gossip.swim.context import Chance, Desk, Outbox
 from swarmpy.gossip.swim.events import Event, Key
 from swarmpy.gossip.swim.inbound import Intake, Parts
 from swarmpy.gossip.swim.local_state import Own
 from swarmpy.gossip.swim.member import Member
-from swarmpy.gossip.swim.membership import NEVER, Beliefs
-from swarmpy.gossip.swim.outbox import Outbox
+from swarmpy.gossip.swim.membership import NEVER, Beliefs, Roster, Statement, restated
 from swarmpy.gossip.swim.probes import Probes
-from swarmpy.gossip.swim.roster import Roster
-from swarmpy.gossip.swim.statement import Statement, restated
 from swarmpy.gossip.swim.streams import Streams
 from swarmpy.gossip.swim.table import Table
 from swarmpy.pb.gossip_pb2 import (

@@ -9,9 +9,8 @@ from swarmpy.gossip.swim import validate
 from swarmpy.gossip.swim.anti_entropy import Differences
 from swarmpy.gossip.swim.context import Desk
 from swarmpy.gossip.swim.local_state import Own
-from swarmpy.gossip.swim.membership import Beliefs
+from swarmpy.gossip.swim.membership import Beliefs, Roster
 from swarmpy.gossip.swim.probes import Probes
-from swarmpy.gossip.swim.roster import Roster
 from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
 from swarmpy.gossip.swim.table import Table, key_of
 from swarmpy.pb.gossip_pb2 import (

@@ -1,18 +1,53 @@
-"""What one node believes of one member."""
+"""What one node believes of one member.
+
+Numbers that stand for what is known: equal on every node for equal content.
+
+Tables are compared by the XOR of 64-bit fingerprints, their entries by the lower 32 bits. Two
+entries share those once in 4e9: the lists then miss a difference, which owners' sums find.
+"""
 
 from __future__ import annotations
 
+from functools import lru_cache
+from hashlib import blake2b
+
 from swarmpy.core.cluster.suspicion import Suspicion
-from swarmpy.gossip.swim import fingerprint
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
     GOSSIP_STATE_LEFT,
     GOSSIP_STATE_SUSPECT,
+    GossipEndpoint,
     GossipMember,
     GossipRumour,
     GossipState,
 )
+
+SHORT = 0xFFFFFFFF
+
+
+@lru_cache(maxsize=1 << 14)
+def of_node(node_id: str) -> int:
+    """Return 32 bits for a node id."""
+    return int.from_bytes(blake2b(node_id.encode(), digest_size=4).digest(), "little")
+
+
+def of_member(member: GossipMember, state: GossipState.ValueType) -> int:
+    """Return 64 bits for what a member said of itself last, and for its end."""
+    return _of_statement(member.node_id, member.epoch, member.incarnation, state)
+
+
+@lru_cache(maxsize=1 << 14)
+def _of_statement(node_id: str, epoch: int, incarnation: int, state: int) -> int:
+    text = f"{node_id} {epoch} {incarnation} {state}"
+    return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "little")
+
+
+def of_endpoint(endpoint: GossipEndpoint) -> int:
+    """Return 64 bits for the whole content of an endpoint."""
+    content = endpoint.SerializeToString(deterministic=True)
+    return int.from_bytes(blake2b(content, digest_size=8).digest(), "little")
+
 
 Version = tuple[int, int]
 """(epoch, incarnation)."""
@@ -59,8 +94,8 @@ class Member:
         self.suspicion: Suspicion | None = None
         self.found_back_at = float("-inf")
         """When it spoke to us although it was uncertainly dead."""
-        self.tag = fingerprint.of_node(said.node_id)
-        self.print = fingerprint.of_member(said, GOSSIP_STATE_ALIVE)
+        self.tag = of_node(said.node_id)
+        self.print = of_member(said, GOSSIP_STATE_ALIVE)
 
     @property
     def counts(self) -> bool:
@@ -95,8 +130,8 @@ class Member:
     def fingerprint(self) -> int:
         """Return what stands for it in lists: other numbers for other ends."""
         if self.counts:
-            return fingerprint.of_member(self.said, GOSSIP_STATE_ALIVE)
+            return of_member(self.said, GOSSIP_STATE_ALIVE)
         ending = GOSSIP_STATE_LEFT if self.state == GOSSIP_STATE_LEFT else GOSSIP_STATE_DEAD
         epoch, incarnation = self.version
         who = GossipMember(node_id=self.said.node_id, epoch=epoch, incarnation=incarnation)
-        return fingerprint.of_member(who, ending)
+        return of_member(who, ending)

@@ -10,10 +10,15 @@ death, which nobody confirmed or which came with too many others, because the fa
 likely ours; and that such a member speaks to us again, which brings it back at once.
 
 Source: SWIM (Das, Gupta, Motivala 2002), Lifeguard, hashicorp/memberlist.
+
+What this node says of itself. Nobody else raises its version.
+
+Who is a member: everybody that this node ever heard of, and what they come to.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 
 from swarmpy.core.cluster.suspicion import Suspicion
@@ -28,9 +33,7 @@ from swarmpy.gossip.swim.events import (
 )
 from swarmpy.gossip.swim.local_health import Vanishing
 from swarmpy.gossip.swim.member import Member, Version, copy_of, version_of
-from swarmpy.gossip.swim.roster import Roster
-from swarmpy.gossip.swim.statement import Statement
-from swarmpy.gossip.swim.table import Table
+from swarmpy.gossip.swim.table import Recent, Table
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_DEAD,
@@ -40,6 +43,183 @@ from swarmpy.pb.gossip_pb2 import (
     GossipRumour,
     GossipState,
 )
+
+FORGOTTEN_MOST = 4096
+
+
+class Roster:
+    """All members but this node itself; `beliefs.py` says what becomes of them."""
+
+    def __init__(self, desk: Desk) -> None:
+        self.members: dict[str, Member] = {}
+        self.others: list[Member] = []
+        """The same, in random order for whoever picks."""
+        self.newcomers: list[Member] = []
+        """Whoever was added since this was emptied last."""
+        self.dead: dict[str, Member] = {}
+        """Those to be tried again."""
+        self.alive = 1
+        """Members that are up, this node included."""
+        self.suspects = 0
+        self.total = 0
+        """XOR of the fingerprints of all that count, this node included."""
+        self.own = Member(desk.me, 0.0)
+        """What others believe of this node, if they have heard everything."""
+        profile = desk.profile
+        self.recent: Recent[str] = Recent(profile.recent_s, profile.recent_entries)
+        self._desk = desk
+        self._forgotten: dict[str, None] = {}
+
+    def pick(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
+        """Return up to `count` different members that fit, by chance."""
+        others, random = self.others, self._desk.chance.random
+        total = len(others)
+        picked: list[Member] = []
+        if total > 4 * count:
+            for _ in range(8 * count):
+                member = others[int(random() * total)]
+                if fits(member) and member not in picked:
+                    picked.append(member)
+                    if len(picked) == count:
+                        return picked
+        fitting = [member for member in others if fits(member)]
+        self._desk.chance.shuffle(fitting)
+        return fitting[:count]
+
+    def record(self, node_id: str) -> GossipRumour | None:
+        """Return all that is believed of one, this node included; None when unknown."""
+        me = self._desk.me.node_id
+        member = self.own if node_id == me else self.members.get(node_id)
+        return member.record(me) if member is not None else None
+
+    def records(self) -> Iterator[GossipRumour]:
+        """Return the same of everybody."""
+        yield self.own.record("")
+        for member in list(self.members.values()):
+            yield member.record(self._desk.me.node_id)
+
+    def is_forgotten(self, node_id: str) -> bool:
+        """Whether it was removed from the swarm."""
+        return node_id in self._forgotten
+
+    def takes(self, node_id: str) -> bool:
+        """Whether there is room for another member, and it was not removed."""
+        return node_id not in self._forgotten and len(self.members) < self._desk.profile.members_max
+
+    def add(self, said: GossipMember, now: float) -> Member:
+        """Add a member, up or not; whoever adds it says what counts."""
+        member = self.members[said.node_id] = Member(said, now)
+        self.others.append(member)
+        self.newcomers.append(member)
+        place = int(self._desk.chance.random() * len(self.others))
+        self.others[place], self.others[-1] = self.others[-1], self.others[place]
+        return member
+
+    def count(self, member: Member, now: float) -> None:
+        """Let the digest cover a member as it is now."""
+        member.print = member.fingerprint()
+        self.recent.note(member.print, member.said.node_id, now)
+        if member.counts:
+            self.total ^= member.print
+        self._desk.changed_at = now
+
+    def uncount(self, member: Member) -> None:
+        """Take it out before it changes."""
+        self.recent.drop(member.print)
+        if member.counts:
+            self.total ^= member.print
+
+    def enter(self, member: Member, now: float, state: GossipState.ValueType) -> None:
+        """Leave whatever state a member was in for this one; counting is the caller's."""
+        if member.suspicion is not None:
+            member.suspicion = None
+            self.suspects -= 1
+        if state == GOSSIP_STATE_ALIVE:
+            self.dead.pop(member.said.node_id, None)
+            if not member.is_up:
+                member.is_up = True
+                self.alive += 1
+            member.certain = True
+        member.state, member.since = state, now
+
+    def forget(self, node_id: str, now: float) -> None:
+        """Drop a member for good."""
+        self._forgotten[node_id] = None
+        while len(self._forgotten) > FORGOTTEN_MOST:
+            del self._forgotten[next(iter(self._forgotten))]
+        member = self.members.pop(node_id, None)
+        if member is None:
+            return
+        self.uncount(member)
+        self.enter(member, now, GOSSIP_STATE_LEFT)
+        self.others.remove(member)
+        self.dead.pop(node_id, None)
+        self.alive -= 1 if member.is_up else 0
+        member.is_up = False
+        self._desk.rumours.drop(node_id)
+
+
+class Statement:
+    """Says that it is there, something new, that it lives after all, and good-bye."""
+
+    def __init__(self, desk: Desk, roster: Roster) -> None:
+        self.is_leaving = False
+        self._desk = desk
+        self._roster = roster
+
+    def begin(self, now: float) -> None:
+        """Count this node itself, and tell that it is there."""
+        self._roster.own.since = now
+        self._roster.count(self._roster.own, now)
+        self._tell()
+
+    def say(self, said: GossipMember, now: float) -> None:
+        """Say something new, with an incarnation that beats what was said before."""
+        self._roster.uncount(self._roster.own)
+        self._desk.me = self._roster.own.said = said
+        self._roster.own.version = version_of(said)
+        self._roster.count(self._roster.own, now)
+        self._tell()
+
+    def leave(self, now: float) -> None:
+        """Say good-bye, and no longer answer what is said of this node."""
+        self.is_leaving = True
+        self._roster.uncount(self._roster.own)
+        self._roster.own.state, self._roster.own.is_up, self._roster.own.since = (
+            GOSSIP_STATE_LEFT,
+            False,
+            now,
+        )
+        self._roster.count(self._roster.own, now)
+        self._tell()
+
+    def refute(self, state: GossipState.ValueType, version: Version, now: float) -> None:
+        """Others say this of us: when it beats what we said, say something newer."""
+        mine = self._roster.own.version
+        if self.is_leaving or version < mine or (version == mine and state == GOSSIP_STATE_ALIVE):
+            return
+        self._desk.health.was_doubted()
+        epoch = version[0] + 1 if version[0] > mine[0] else mine[0]
+        incarnation = 1 if epoch > mine[0] else version[1] + 1
+        said = copy_of(self._desk.me)
+        said.epoch, said.incarnation = epoch, incarnation
+        self.say(said, now)
+
+    def _tell(self) -> None:
+        self._desk.rumours.add(self._desk.me.node_id, self._roster.own.rumour(""))
+
+
+def restated(before: GossipMember, **fields: str | int) -> GossipMember | None:
+    """Return the next thing that a member says of itself; None when these fields are no news."""
+    if all(getattr(before, name) == value for name, value in fields.items()):
+        return None
+    said = GossipMember()
+    said.CopyFrom(before)
+    said.incarnation += 1
+    for name, value in fields.items():
+        setattr(said, name, value)
+    return said
+
 
 NEVER = float("inf")
 

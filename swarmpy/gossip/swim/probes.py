@@ -13,11 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from swarmpy.gossip.swim import fingerprint
+from swarmpy.gossip.swim import member as fingerprint
 from swarmpy.gossip.swim.context import Desk
 from swarmpy.gossip.swim.member import Member, Version
-from swarmpy.gossip.swim.membership import NEVER, Beliefs
-from swarmpy.gossip.swim.roster import Roster
+from swarmpy.gossip.swim.membership import NEVER, Beliefs, Roster
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GossipAck,

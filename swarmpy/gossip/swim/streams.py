@@ -13,8 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
 from swarmpy.gossip.swim.context import Desk
-from swarmpy.gossip.swim.membership import NEVER
-from swarmpy.gossip.swim.roster import Roster
+from swarmpy.gossip.swim.membership import NEVER, Roster
 from swarmpy.gossip.swim.table import Table
 from swarmpy.pb.gossip_pb2 import (
     GossipDigest,

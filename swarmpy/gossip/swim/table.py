@@ -11,18 +11,71 @@ A removed endpoint stays as a tombstone for tombstone_s. That is long enough: a 
 endpoint that outlived it would sit at a node that heard nothing of the owner's side for all
 that time, which therefore took the owner for dead, and drops what is hidden after hidden_s,
 half of it. Tombstones are not in the hash, so that nodes need not drop them at one moment.
+
+What changed lately, by short fingerprint, oldest first.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from typing import Generic, TypeVar
 
-from swarmpy.gossip.swim import fingerprint
+from swarmpy.gossip.swim import member
 from swarmpy.gossip.swim.context import Desk
 from swarmpy.gossip.swim.events import EndpointChanged, EndpointGone, EndpointHidden, Key
-from swarmpy.gossip.swim.recent import Recent
+from swarmpy.gossip.swim.member import SHORT
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
+
+Subject = TypeVar("Subject")
+
+
+class Recent(Generic[Subject]):
+    """Finds every entry of a table by short fingerprint, and the latest changes by time."""
+
+    def __init__(self, kept_s: float, most: int) -> None:
+        self._kept_s = kept_s
+        self._most = most
+        self._subjects: dict[int, Subject] = {}
+        self._changed: dict[int, float] = {}
+
+    def __contains__(self, short: int) -> bool:
+        return short in self._subjects
+
+    def subject(self, short: int) -> Subject | None:
+        """Return whose fingerprint this is, however old; None when it is nobody's here."""
+        return self._subjects.get(short)
+
+    def note(self, fingerprint: int, subject: Subject, now: float) -> None:
+        """Remember that a subject has just come to have this fingerprint."""
+        short = fingerprint & SHORT
+        self._subjects[short] = subject
+        self._changed.pop(short, None)
+        self._changed[short] = now
+        if len(self._changed) > self._most:
+            self._trim(now)
+
+    def drop(self, fingerprint: int) -> None:
+        """Forget a fingerprint that is nobody's any more."""
+        short = fingerprint & SHORT
+        self._subjects.pop(short, None)
+        self._changed.pop(short, None)
+
+    def changed(self, now: float) -> dict[int, float]:
+        """Return short fingerprint -> time of change, oldest first. Not to be changed."""
+        self._trim(now)
+        return self._changed
+
+    def _trim(self, now: float) -> None:
+        changed = self._changed
+        surplus = len(changed) - self._most
+        outdated = []
+        for count, (short, at) in enumerate(changed.items()):
+            if count >= surplus and now - at <= self._kept_s:
+                break
+            outdated.append(short)
+        for short in outdated:
+            del changed[short]
 
 
 class Entry:
@@ -33,7 +86,7 @@ class Entry:
     def __init__(self, endpoint: GossipEndpoint, now: float) -> None:
         version = endpoint.version
         self.endpoint = endpoint
-        self.print = fingerprint.of_endpoint(endpoint)
+        self.print = member.of_endpoint(endpoint)
         self.rank = (version.epoch, version.sequence, endpoint.owner_id, self.print)
         """The larger holds."""
         self.since = now

@@ -1,4 +1,6 @@
-"""Finds the end of a chunked body while it passes, whatever pieces it comes in.
+"""Finds the end of a body while it passes, however its head has told its length.
+
+Finds the end of a chunked body while it passes, whatever pieces it comes in.
 
     5;name=value CRLF hello CRLF 0 CRLF Trailer: value CRLF CRLF
 
@@ -12,7 +14,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.lines import TOKEN, VALUE
+from swarmpy.core.routes.headers import TOKEN, VALUE
 
 LINE_MAX_BYTES: Final = 4096
 TRAILERS_MAX: Final = 32
@@ -124,3 +126,30 @@ def chunk(data: bytes) -> bytes:
 def last_chunk(trailers: Iterable[bytes] = ()) -> bytes:
     """Return the end of a chunked body, with header lines after it."""
     return b"0\r\n" + b"".join(line + b"\r\n" for line in trailers) + b"\r\n"
+
+
+UNTIL_CLOSED: Final = -1
+CHUNKED: Final = -2
+
+
+class Body:
+    """Of one request or one answer."""
+
+    __slots__ = ("chunks", "left")
+
+    def __init__(self, length: int) -> None:
+        """`length` is in bytes, or one of the above."""
+        self.left = length
+        self.chunks = Chunks() if length == CHUNKED else None
+
+    def end_in(self, data: bytes, start: int = 0) -> int:
+        """Return where it ends in `data`, -1 if later; it goes on at `start`. Raises Malformed."""
+        if self.chunks is not None:
+            return self.chunks.end_in(data, start)
+        if self.left == UNTIL_CLOSED:
+            return -1
+        end = start + self.left
+        if end <= len(data):
+            return end
+        self.left = end - len(data)
+        return -1

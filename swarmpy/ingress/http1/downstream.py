@@ -7,18 +7,17 @@ from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
 from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.forwarded import Forwarded
-from swarmpy.ingress.http1.rendition import Rendition
+from swarmpy.core.routes.headers import Forwarded
 from swarmpy.ingress.http1.request_parser import HEAD_MAX_BYTES, Inbound
-from swarmpy.ingress.http1.response import AnswerHead
+from swarmpy.ingress.http1.response import AnswerHead, Rendition
 from swarmpy.ingress.http2.downstream import PREFACE, Http2Client
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.exchange import Exchange
-from swarmpy.ingress.worker.front import IDLE_S, STALL_S
 from swarmpy.ingress.worker.loop import IN, NEVER
 from swarmpy.ingress.worker.page import page
 from swarmpy.ingress.worker.pool import ROOM_S
-from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.protocols import IDLE_S, STALL_S
+from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
 HEAD_S: Final = 10.0

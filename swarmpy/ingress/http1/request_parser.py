@@ -6,10 +6,9 @@ import re
 from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.forwarded import Forwarded
-from swarmpy.core.routes.headers import Headers, recent_headers
+from swarmpy.core.routes.headers import Forwarded, Headers, recent_headers
 from swarmpy.core.routes.request import Request
-from swarmpy.ingress.http1.body_body import CHUNKED, Body
+from swarmpy.ingress.http1.body import CHUNKED, Body
 
 HEAD_MAX_BYTES: Final = 32 << 10
 _EMPTY_LINES: Final = re.compile(rb"\A(?:\r\n)+")

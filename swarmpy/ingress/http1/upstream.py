@@ -6,13 +6,13 @@ import contextlib
 from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.ingress.http1.body_body import UNTIL_CLOSED, Body
+from swarmpy.ingress.http1.body import UNTIL_CLOSED, Body
 from swarmpy.ingress.http1.response import AnswerHead, read_answer
+from swarmpy.ingress.worker.balancing import Standing
 from swarmpy.ingress.worker.connection import Connection, dialled
 from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, WRONG, Asker
 from swarmpy.ingress.worker.splice import WORTH_BYTES, Splice
-from swarmpy.ingress.worker.standing import Standing
 
 HEAD_MAX_BYTES: Final = 65536
 SHORT_BYTES: Final = 16384

@@ -16,19 +16,17 @@ from ngh2.events import (
 
 from swarmpy.core.routes.errors import Malformed
 from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.forwarded import Forwarded
-from swarmpy.core.routes.headers import recent_headers
+from swarmpy.core.routes.headers import Forwarded, recent_headers
 from swarmpy.core.routes.request import Request
-from swarmpy.ingress.http1.body import Chunks, chunk, last_chunk
-from swarmpy.ingress.http1.body_body import CHUNKED
+from swarmpy.ingress.http1.body import CHUNKED, Chunks, chunk, last_chunk
 from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.http2.connection import ENDS, INTERNAL_ERROR, NO_ERROR, Http2Connection
 from swarmpy.ingress.http2.fields import fields_of, request_of, response_of
 from swarmpy.ingress.worker.exchange import Exchange
-from swarmpy.ingress.worker.front import IDLE_S, STALL_S
 from swarmpy.ingress.worker.page import text_of
 from swarmpy.ingress.worker.pool import ROOM_S
-from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.protocols import IDLE_S, STALL_S
+from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Final, TypeAlias
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.ingress.http1.body_body import CHUNKED
+from swarmpy.ingress.http1.body import CHUNKED
 from swarmpy.ingress.http1.response import RECENT_MAX, AnswerHead
 
 Field: TypeAlias = tuple[bytes, bytes]

@@ -18,8 +18,7 @@ from ngh2.events import (
 )
 
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.ingress.http1.body import chunk, last_chunk
-from swarmpy.ingress.http1.body_body import CHUNKED, Body
+from swarmpy.ingress.http1.body import CHUNKED, Body, chunk, last_chunk
 from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.http1.upstream import CONNECT_S, IDLE_S, QUIET_S, Upstream
 from swarmpy.ingress.http2.connection import (

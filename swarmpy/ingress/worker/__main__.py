@@ -13,8 +13,7 @@ from swarmpy.core.routes.passwords import load_hash_backends
 from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.control import Control
 from swarmpy.ingress.worker.loop import IN, Loop
-from swarmpy.ingress.worker.router import Router
-from swarmpy.ingress.worker.state import Site
+from swarmpy.ingress.worker.state import Router, Site
 from swarmpy.linux import drop_privileges
 
 

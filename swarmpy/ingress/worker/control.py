@@ -10,12 +10,12 @@ from typing import Final, cast
 
 from swarmpy.ingress.http1.downstream import Client
 from swarmpy.ingress.http2.downstream import Http2Client
-from swarmpy.ingress.worker.certificates import Certificates
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.listener import Door, Listener
 from swarmpy.ingress.worker.loop import IN
 from swarmpy.ingress.worker.report import owes_answers, report
-from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.state import Router
+from swarmpy.ingress.worker.tls import Certificates
 from swarmpy.pb.ingress_local_pb2 import (
     IngressAnswered,
     IngressChange,

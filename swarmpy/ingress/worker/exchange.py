@@ -6,19 +6,18 @@ from typing import Final
 
 from swarmpy.core.routes.errors import Malformed
 from swarmpy.core.routes.filter import Reply
-from swarmpy.core.routes.lines import without
+from swarmpy.core.routes.headers import without
 from swarmpy.core.routes.passwords import Later
 from swarmpy.core.routes.request import IDEMPOTENT, Request
 from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.http1.upstream import Backend, Upstream
 from swarmpy.ingress.http2.upstream import Call
 from swarmpy.ingress.worker.connection import Connection
-from swarmpy.ingress.worker.front import Front
 from swarmpy.ingress.worker.mirror import mirror
 from swarmpy.ingress.worker.pool import Pool
-from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, Asker
+from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, Asker, Front
 from swarmpy.ingress.worker.route import Route
-from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.state import Router
 
 TRIES_MAX: Final = 3
 NEWS_MAX: Final = 100

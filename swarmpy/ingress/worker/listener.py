@@ -10,15 +10,14 @@ from typing import Final
 
 from swarmpy.core.network.proxy_protocol import heard
 from swarmpy.core.routes.errors import Malformed
-from swarmpy.core.routes.forwarded import Forwarded
+from swarmpy.core.routes.headers import Forwarded
 from swarmpy.core.routes.ranges import Ranges
 from swarmpy.ingress.http1.downstream import Client
 from swarmpy.ingress.http2.downstream import Http2Client
-from swarmpy.ingress.worker.certificates import CHALLENGE, HTTP2, Certificates
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.loop import IN, NEVER, Handler
-from swarmpy.ingress.worker.router import Router
-from swarmpy.ingress.worker.tls import TlsSession
+from swarmpy.ingress.worker.state import Router
+from swarmpy.ingress.worker.tls import CHALLENGE, HTTP2, Certificates, TlsSession
 
 ACCEPTED_AT_ONCE: Final = 64
 """So that many new clients do not keep the others waiting."""

@@ -9,7 +9,7 @@ from typing import Final
 from swarmpy.core.network.proxy_protocol import told
 from swarmpy.core.routes.rate_limit import RetryBudget
 from swarmpy.core.routes.request import IDEMPOTENT, Request
-from swarmpy.core.routes.served import Served
+from swarmpy.core.routes.stats import Served
 from swarmpy.ingress.http1.upstream import Backend, Upstream
 from swarmpy.ingress.http2.upstream import Call, call_to
 from swarmpy.ingress.worker.balancing import Choice

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from swarmpy.core.routes.served import Served
+from swarmpy.core.routes.stats import Served
 from swarmpy.ingress.http1.downstream import Client
 from swarmpy.ingress.http1.upstream import Backend
 from swarmpy.ingress.http2.downstream import Http2Client
 from swarmpy.ingress.http2.upstream import Http2Backend
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
-from swarmpy.ingress.worker.router import Router
+from swarmpy.ingress.worker.state import Router
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, UpstreamReport
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.routes.filters import HeaderFilter, RedirectFilter, TextFilter, filter_of
+from swarmpy.core.routes.matcher import rules_of
 from swarmpy.core.routes.request import Request
-from swarmpy.core.routes.rule import rules_of
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.pb.http_pb2 import HeaderChange, HttpRoute, Redirect
 

@@ -1,4 +1,7 @@
-"""All that a worker looks at while it serves: the table, ready for requests."""
+"""What all connections of one worker share.
+
+All that a worker looks at while it serves: the table, ready for requests.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,14 @@ from collections import defaultdict
 from collections.abc import Collection
 
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
-from swarmpy.core.routes.served import Served
+from swarmpy.core.routes.stats import Served
 from swarmpy.errors import InvalidInput
 from swarmpy.ingress.http1.upstream import Upstream
+from swarmpy.ingress.worker.access_log import AccessLog
+from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.ingress.worker.route import Route, Tally
+from swarmpy.ingress.worker.thread import Thread
 from swarmpy.pb.http_pb2 import BackendPolicy, HttpMatch, HttpRoute, UpstreamPool
 from swarmpy.pb.http_pb2 import Upstream as UpstreamSpec
 from swarmpy.pb.ingress_local_pb2 import IngressChange
@@ -104,3 +110,27 @@ class Site:
             self.upstreams[upstream_id] = upstream
         upstream.pools += 1
         return upstream
+
+
+class Router:
+    """The loop, the table, and the names of requests."""
+
+    __slots__ = ("_count", "_prefix", "is_draining", "log", "loop", "malformed", "site", "thread")
+
+    def __init__(self, loop: Loop, site: Site, log: AccessLog, prefix: bytes) -> None:
+        """`prefix` is no other worker's, now or before."""
+        self.loop = loop
+        self.thread = Thread(loop)
+        self.site = site
+        self.log = log
+        self._prefix = prefix
+        self._count: int = 0
+        self.malformed: int = 0
+        """Requests that were none."""
+        self.is_draining: bool = False
+        """No client gets a second request."""
+
+    def next_id(self) -> bytes:
+        """Return a name that no other request has."""
+        self._count += 1
+        return b"%b-%x" % (self._prefix, self._count)

@@ -6,11 +6,10 @@ from swarmpy.client.client import Client
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.options import DeleteOptions
-from swarmpy.kubernetes.apiserver.place import Place
 from swarmpy.kubernetes.apiserver.reading import look
+from swarmpy.kubernetes.apiserver.request import Place
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.selectors import check_selectors
-from swarmpy.kubernetes.encode.wanted import Wanted, pick
+from swarmpy.kubernetes.encode.selectors import Wanted, check_selectors, pick
 from swarmpy.kubernetes.update.delete import TABLES, check_removal, remove
 
 HAS_DEPENDENTS = frozenset(

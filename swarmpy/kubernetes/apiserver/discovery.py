@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from swarmpy.kubernetes.apiserver import metrics
-from swarmpy.kubernetes.apiserver.place import NAMESPACES, versions_of
+from swarmpy.kubernetes.apiserver.request import NAMESPACES, versions_of
 from swarmpy.kubernetes.apiserver.reviews import REVIEWS
 from swarmpy.kubernetes.encode.kind import Kind
 from swarmpy.kubernetes.encode.kinds import KINDS

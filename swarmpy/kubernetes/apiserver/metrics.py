@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from swarmpy.client.client import Client
-from swarmpy.kubernetes.apiserver.place import Place, place_of
+from swarmpy.kubernetes.apiserver.request import Place, place_of
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.metadata import timestamp
 from swarmpy.pb.control_pb2 import TaskUse

@@ -15,9 +15,8 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
-from swarmpy.kubernetes.apiserver.place import Place
 from swarmpy.kubernetes.apiserver.port_forward import forward_to_pod
-from swarmpy.kubernetes.apiserver.request import number
+from swarmpy.kubernetes.apiserver.request import Place, number
 from swarmpy.kubernetes.apiserver.reviews import require
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object

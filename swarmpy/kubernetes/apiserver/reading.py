@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.client.picture import Picture
-from swarmpy.kubernetes.apiserver.place import Place
+from swarmpy.kubernetes.apiserver.request import Place
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 REMEMBERED = 20_000
 """Objects of lists that a watch may go on from; the oldest lists are forgotten first."""

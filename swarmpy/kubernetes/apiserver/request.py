@@ -1,18 +1,140 @@
-"""What a request asks for, beyond its path."""
+"""What a request asks for, beyond its path.
+
+Reads objects in Kubernetes' binary form, in which kubectl's own commands send them.
+
+What they may hold is in kubernetes.proto. Anything beyond it is refused, for it would be lost.
+
+The paths of the API: which kind, in which namespace, which object, and what of it.
+
+/apis/apps/v1/deployments    /api/v1/namespaces/shop/pods/web-0/log
+"""
 
 from __future__ import annotations
 
+import base64
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
+from google.protobuf.message import DecodeError, Message
+from google.protobuf.unknown_fields import UnknownFieldSet
 from starlette.requests import Request
 
-from swarmpy.errors import InvalidInput, PermissionDenied
-from swarmpy.kubernetes.apiserver.binary import read_binary
-from swarmpy.kubernetes.apiserver.place import Place
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
+from swarmpy.kubernetes.decode.kinds import KINDS as WRITTEN_KINDS
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.kind import Kind
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.kubernetes.encode.selectors import Wanted
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.kubernetes_pb2 import Kubernetes
+
+NAMESPACES = "namespaces"
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    kind: Kind
+    namespace: str | None = None
+    """None is all of them, and that of what has none."""
+    name: str = ""
+    """Without one it is about all objects of the kind."""
+    part: str = ""
+    """ "log", "scale" and the like."""
+
+    def wanted(self, labels: str = "", fields: str = "") -> Wanted:
+        return Wanted(self.namespace, labels, fields)
+
+    def question(self, verb: str) -> AccessQuestion:
+        """Return what whoever comes here must be allowed to."""
+        return AccessQuestion(
+            verb=verb, resource=self.kind.plural, namespace=self.namespace or "", name=self.name
+        )
+
+
+def versions_of(kind: Kind) -> tuple[str, ...]:
+    """Return each `apiVersion` under which a kind is found, the present one first."""
+    written = WRITTEN_KINDS.get(kind.name)
+    return written.versions if written else (kind.api_version,)
+
+
+def place_of(path: str) -> Place:
+    """Return what a path is about. Raises NotFound."""
+    match path.strip("/").split("/"):
+        case ["api", version, *rest]:
+            pass
+        case ["apis", group, number, *rest]:
+            version = f"{group}/{number}"
+        case _:
+            version, rest = "", []
+    namespace = None
+    if len(rest) > 2 and rest[0] == NAMESPACES:
+        _, namespace, *rest = rest
+    plural, name, part, *more = [*rest, "", "", ""]
+    for kind in KINDS:
+        if kind.plural == plural and version in versions_of(kind) and not any(more):
+            return Place(kind, namespace, name, part)
+    raise NotFound("the server could not find the requested resource")
+
+
+MAGIC = b"k8s\0"
+REMEDY = "write a manifest: --dry-run=client -o yaml | kubectl create -f -"
+
+
+def read_binary(data: bytes) -> Object:
+    """Return what a request holds, as JSON would say it. Raises InvalidInput."""
+    try:
+        envelope = Kubernetes.Envelope.FromString(data.removeprefix(MAGIC))
+        about = envelope.type_meta
+        kind: type[Message] | None = getattr(Kubernetes, about.kind, None)
+        if kind is None:
+            raise InvalidInput(f"a {about.kind} is only read as JSON", remedy=REMEDY)
+        found = _plainly(kind.FromString(envelope.raw))
+    except DecodeError as error:
+        raise InvalidInput(f"the request cannot be read: {error}") from error
+    return {"apiVersion": about.api_version, "kind": about.kind, **found}
+
+
+def _plainly(message: Message) -> Any:
+    if isinstance(message, Kubernetes.IntOrString):
+        return message.string_value if message.is_string else message.int_value
+    if isinstance(message, Kubernetes.Quantity):
+        return message.string
+    if isinstance(message, Kubernetes.Status):
+        return {}
+    _refuse_unknown(message)
+    found: Object = {}
+    for field, value in message.ListFields():
+        if field.name == "inline":
+            found.update(_plainly(value))
+        else:
+            found[field.json_name] = _value(value)
+    return found
+
+
+def _value(value: Any) -> Any:
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    if isinstance(value, Message):
+        return _plainly(value)
+    if hasattr(value, "items"):
+        return {key: _value(one) for key, one in value.items()}
+    if hasattr(value, "append"):
+        return [_value(one) for one in value]
+    return value
+
+
+def _refuse_unknown(message: Message) -> None:
+    """Raise InvalidInput for a field that is not known and says something."""
+    fields: Iterable[Any] = UnknownFieldSet(message)  # type: ignore[assignment]  # it is a sequence
+    for field in fields:
+        if any(field.data) if isinstance(field.data, bytes) else field.data:
+            name = message.DESCRIPTOR.name
+            raise InvalidInput(
+                f"field {field.field_number} of {name} is only read as JSON", remedy=REMEDY
+            )
+
 
 BODY_BYTES = 3 << 20
 """What a request may hold; Kubernetes takes as much."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.apiserver.place import Place
+from swarmpy.kubernetes.apiserver.request import Place
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.pb.access_pb2 import AccessQuestion
 

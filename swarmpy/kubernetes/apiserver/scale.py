@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns_columns import NOTHING, selector
+from swarmpy.kubernetes.encode.columns import NOTHING, selector
 
 METADATA = ("name", "namespace", "uid", "resourceVersion")
 SCALABLE = frozenset(

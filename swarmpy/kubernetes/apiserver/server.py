@@ -30,13 +30,14 @@ from swarmpy.kubernetes.apiserver.options import (
     reject_dry_run,
     write_options,
 )
-from swarmpy.kubernetes.apiserver.place import Place, place_of
 from swarmpy.kubernetes.apiserver.reading import Listing, Listings, listings, look
 from swarmpy.kubernetes.apiserver.request import (
+    Place,
     as_json,
     as_object,
     number,
     patch_type,
+    place_of,
     refuse_pages,
     text_of,
     wanted,
@@ -49,8 +50,7 @@ from swarmpy.kubernetes.apiserver.warning_headers import WarningHeaders
 from swarmpy.kubernetes.apiserver.watching import LONGEST_S, Watch
 from swarmpy.kubernetes.apiserver.writing import Change, Writer
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.selectors import check_selectors
-from swarmpy.kubernetes.encode.wanted import pick
+from swarmpy.kubernetes.encode.selectors import check_selectors, pick
 from swarmpy.kubernetes.ui import files as ui
 from swarmpy.kubernetes.update.delete import TABLES, may_be_evicted
 from swarmpy.kubernetes.update.patch import PATCHES, merged

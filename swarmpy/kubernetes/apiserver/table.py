@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns_columns import NAME
+from swarmpy.kubernetes.encode.columns import NAME
 from swarmpy.kubernetes.encode.kind import Kind
 
 

@@ -11,11 +11,11 @@ from contextlib import aclosing
 from dataclasses import dataclass
 
 from swarmpy.errors import SwarmPyError
-from swarmpy.kubernetes.apiserver.place import Place
 from swarmpy.kubernetes.apiserver.reading import ADDED, DELETED, MODIFIED, Listing, difference
+from swarmpy.kubernetes.apiserver.request import Place
 from swarmpy.kubernetes.apiserver.status import failure, status_of
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.wanted import Wanted
+from swarmpy.kubernetes.encode.selectors import Wanted
 
 LONGEST_S = 3600.0
 """How long a watch lasts for whom says nothing; clients begin another one."""

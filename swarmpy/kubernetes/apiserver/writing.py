@@ -16,14 +16,13 @@ from swarmpy.errors import Ambiguous, InvalidInput, InvalidManifest, NotFound
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.last_applied import without_annotation
 from swarmpy.kubernetes.apiserver.options import Preconditions, WriteOptions
-from swarmpy.kubernetes.apiserver.place import Place
 from swarmpy.kubernetes.apiserver.reading import look
-from swarmpy.kubernetes.apiserver.request import as_object, checked
+from swarmpy.kubernetes.apiserver.request import Place, as_object, checked
 from swarmpy.kubernetes.apiserver.scale import scale_of
 from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.new_ending import new_ending
-from swarmpy.kubernetes.encode.wanted import pick
+from swarmpy.kubernetes.encode.pod_spec import new_ending
+from swarmpy.kubernetes.encode.selectors import pick
 from swarmpy.kubernetes.update.node_change import change_node
 from swarmpy.kubernetes.update.rewrite import FIELD_OF, rewrite
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, APPLY_MODE_CREATE, APPLY_MODE_REPLACE, ApplyMode

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.pod.references import stored
-from swarmpy.kubernetes.decode.request import read_metrics
-from swarmpy.kubernetes.decode.selector import read_selector
+from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
+from swarmpy.kubernetes.decode.pod.scope import stored
+from swarmpy.kubernetes.decode.request import Asked, read_metrics
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName, ServiceCare
 from swarmpy.pb.types_pb2 import AutoscaleConfig, DisruptionBudget

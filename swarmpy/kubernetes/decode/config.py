@@ -5,9 +5,9 @@ from __future__ import annotations
 import base64
 import binascii
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.request import Asked
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec

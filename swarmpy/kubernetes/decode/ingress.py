@@ -6,13 +6,11 @@ import re
 from collections.abc import Iterator
 
 from swarmpy.core.routes.route_parts import part_name
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.ingress_annotations import ANY_CASE, CLASS, REST, Wishes, read_wishes
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.passwords import Lock
-from swarmpy.kubernetes.decode.pod.port import read_port
-from swarmpy.kubernetes.decode.pod.references import stored
+from swarmpy.kubernetes.decode.pod.scope import read_port, stored
+from swarmpy.kubernetes.decode.request import Asked, Lock
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.http_pb2 import (

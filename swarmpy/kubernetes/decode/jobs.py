@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
 from swarmpy.kubernetes.decode.pod.pod import read_pod
 from swarmpy.kubernetes.decode.pod.scope import PodScope
-from swarmpy.kubernetes.decode.workload import add_own, add_service, new_service, read_template
+from swarmpy.kubernetes.decode.request import Asked
+from swarmpy.kubernetes.decode.workloads import add_own, add_service, new_service, read_template
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.schedule import check_schedule
 from swarmpy.pb.control_pb2 import ObjectName

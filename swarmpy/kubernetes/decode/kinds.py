@@ -6,16 +6,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.autoscaling import read_autoscaler, read_disruption_budget
 from swarmpy.kubernetes.decode.config import read_config_map, read_secret
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.ingress import read_ingress
 from swarmpy.kubernetes.decode.jobs import read_bare_pod, read_cron_job, read_job
 from swarmpy.kubernetes.decode.metadata import Metadata
-from swarmpy.kubernetes.decode.namespace import read_namespace
 from swarmpy.kubernetes.decode.network_policy import read_network_policy
-from swarmpy.kubernetes.decode.pod.priority import read_priority_class
+from swarmpy.kubernetes.decode.pod.placement import read_priority_class
 from swarmpy.kubernetes.decode.rbac import (
     read_cluster_role,
     read_cluster_role_binding,
@@ -23,6 +21,7 @@ from swarmpy.kubernetes.decode.rbac import (
     read_role_binding,
     read_service_account,
 )
+from swarmpy.kubernetes.decode.request import Asked, read_namespace
 from swarmpy.kubernetes.decode.services import read_service
 from swarmpy.kubernetes.decode.stateful_set import read_stateful_set
 from swarmpy.kubernetes.decode.volume_claims import read_claim, read_volume

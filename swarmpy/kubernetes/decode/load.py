@@ -1,25 +1,124 @@
-"""From the text of manifests to one request: all faults at once, with file, line and column."""
+"""From the text of manifests to one request: all faults at once, with file, line and column.
+
+Finds the texts of manifests: files, directories and standard input, as `-f` names them.
+
+Finds the object that the swarm would refuse, so that it is named with its place in the file.
+
+Says what became of each object of a manifest, in kubectl's words.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
+from pathlib import Path
 
-from swarmpy.errors import InvalidManifest
-from swarmpy.kubernetes.decode.asked import Asked
+from swarmpy.core.validation.stack import faults_of_roles, faults_of_stack
+from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.located import check_stacks
 from swarmpy.kubernetes.decode.objects import read_object
-from swarmpy.kubernetes.decode.published_ports import warn_of_shared_ports
-from swarmpy.kubernetes.decode.request import aim_at_averages
+from swarmpy.kubernetes.decode.request import Asked, AskedObject, aim_at_averages
+from swarmpy.kubernetes.decode.services import warn_of_shared_ports
 from swarmpy.kubernetes.decode.slash_comments import read_tolerantly
 from swarmpy.kubernetes.decode.volume_claims import bind
 from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import is_nothing
+from swarmpy.manifest.text_file import name_of, read_text
 from swarmpy.manifest.tree import Fields, Place, Scalar, Value
+from swarmpy.pb.control_pb2 import StackChange
+
+MISSING = "not found"
+WORDS = {
+    "created": "created",
+    "updated": "configured",
+    "unchanged": "unchanged",
+    "removed": "deleted",
+    "missing": MISSING,
+}
+
+
+def results(
+    objects: Iterable[AskedObject], changes: Iterable[StackChange]
+) -> Iterator[tuple[str, str]]:
+    """Yield ("deployment.apps/web", "created") for each object. What became of it is what became of
+    the first thing that it is in the swarm; or it was changed, if another one was.
+    """
+    actions = {(change.kind, change.name): change.action for change in changes}
+    for one in objects:
+        parts = [(part.kind, part.name) for part in one.parts]
+        first, *others = [actions[part] for part in parts if part in actions] or ["unchanged"]
+        is_changed = first == "unchanged" and set(others) - {"unchanged"}
+        yield f"{one.kind}/{one.name}", WORDS["updated" if is_changed else first]
+
+
+KINDS = {
+    "services": "service",
+    "cron_jobs": "cron job",
+    "configs": "config",
+    "secrets": "secret",
+    "volumes": "volume",
+    "load_balancers": "load balancer",
+    "routes": "route",
+    "network_policies": "network policy",
+    "accounts": "account",
+    "roles": "role",
+    "role_bindings": "role binding",
+}
+"""Field of a stack's spec -> what an object is called that is there."""
+_LINE = re.compile(r"(\w+)\[(.+?)\]\.?(.*)")
+"""services[shop_web].task.containers[0].user: is wrong, expected another; correct it"""
+
+
+def check_stacks(asked: Asked, problems: Problems) -> None:
+    """Record what the swarm would refuse of all that is asked for, at the objects that ask."""
+    objects = {(part.kind, part.name): one for one in asked.objects for part in one.parts}
+    faults = [faults_of_stack(stack) for stack in asked.stacks.values()]
+    for one in (*faults, faults_of_roles(asked.roles, asked.role_bindings)):
+        for line in one.lines:
+            match = _LINE.fullmatch(line)
+            field, name, what = match.groups() if match else ("",) * 3
+            found = objects.get((KINDS.get(field, ""), name))
+            if found is None:
+                one.raise_any()
+            else:
+                problems.add(found.place, f"{found.kind}/{found.name}", what.replace("; ", ", "))
+
+
+ENDINGS = frozenset({".json", ".yaml", ".yml", ".ymal", ".yam"})
+"""Of files that are read in a directory; a slip of the pen hides none."""
+
+
+def read_sources(files: Sequence[str], *, recursive: bool = False) -> Iterator[tuple[str, str]]:
+    """Yield the name and text of each file. `-` is standard input.
+
+    Raises:
+        InvalidInput: no file is named, or a directory has none.
+        InvalidManifest: one cannot be read.
+    """
+    if not files:
+        raise InvalidInput("no manifest was given", remedy="-f FILE")
+    for name in files:
+        path = Path(name)
+        if name.startswith(("http://", "https://")):
+            raise InvalidInput(f"{name} is on another machine", remedy=f"curl -L {name} | ... -f -")
+        elif path.is_dir():
+            yield from _in_directory(path, recursive=recursive)
+        else:
+            yield name_of(path), read_text(path)
+
+
+def _in_directory(directory: Path, *, recursive: bool) -> Iterator[tuple[str, str]]:
+    found = directory.rglob("*") if recursive else directory.iterdir()
+    files = sorted(path for path in found if path.suffix in ENDINGS and path.is_file())
+    if not files:
+        hint = "" if recursive else "; -R looks below it, too"
+        raise InvalidInput(f"{directory} has no manifest in it", remedy=f"name a file{hint}")
+    for path in files:
+        yield str(path), read_text(path)
+
 
 _OF_HELM = re.compile(r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )")
 _NEXT_IN_JSON = re.compile(r"(?<=\})(\s*\n)(?=\{)")

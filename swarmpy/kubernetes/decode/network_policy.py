@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
-from swarmpy.kubernetes.decode.pod.port import read_port
-from swarmpy.kubernetes.decode.selector import read_selector
+from swarmpy.kubernetes.decode.pod.scope import read_port
+from swarmpy.kubernetes.decode.request import Asked
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.auth.rbac import USER
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.request import Asked
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.access_pb2 import AccessRule, AccountSpec, RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import ObjectName

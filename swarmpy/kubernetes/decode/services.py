@@ -1,13 +1,17 @@
-"""Services: a name and an address that lead to all pods with certain labels."""
+"""Services: a name and an address that lead to all pods with certain labels.
+
+Tells of Services that ask for one port of the nodes: here no Service has an address of its own
+outside, as a cloud would give it.
+"""
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.asked import PODS, Asked
 from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.metadata import Metadata
+from swarmpy.kubernetes.decode.metadata import Metadata, read_selected_labels
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
-from swarmpy.kubernetes.decode.pod.port import read_port
-from swarmpy.kubernetes.decode.selector import read_selected_labels
+from swarmpy.kubernetes.decode.pod.scope import read_port
+from swarmpy.kubernetes.decode.request import PODS, Asked
+from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import (
@@ -17,7 +21,24 @@ from swarmpy.pb.specs_pb2 import (
     BalancedPort,
     LoadBalancerSpec,
 )
-from swarmpy.pb.types_pb2 import PROTOCOL_TCP
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP, Protocol
+
+
+def warn_of_shared_ports(asked: Asked, problems: Problems) -> None:
+    """Warn of each Service whose port another one before it publishes."""
+    objects = {part.name: one for one in asked.objects for part in one.parts}
+    balancers = (one for stack in asked.stacks.values() for one in stack.load_balancers)
+    holders: dict[tuple[Protocol.ValueType, int], str] = {}
+    for balancer in balancers:
+        for port in balancer.ports:
+            if not port.published:
+                continue
+            holder = holders.setdefault((port.protocol, port.published), balancer.name)
+            if holder != balancer.name:
+                what = f"port {port.published} of the nodes is that of {objects[holder].name}"
+                help_ = "write another, or lead to both by an Ingress"
+                problems.warn(objects[balancer.name].place, "spec.ports", f"{what}: {help_}")
+
 
 TYPES = {name: name for name in ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")}
 PUBLISHED = ("NodePort", "LoadBalancer")

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.asked import Asked
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
-from swarmpy.kubernetes.decode.strategy import read_update_strategy
+from swarmpy.kubernetes.decode.request import Asked
 from swarmpy.kubernetes.decode.volume_claims import read_claim_spec
-from swarmpy.kubernetes.decode.workload import (
+from swarmpy.kubernetes.decode.workloads import (
     add_service,
     check_selector,
     new_service,
     read_template,
+    read_update_strategy,
 )
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName

@@ -6,10 +6,10 @@ One that a PersistentVolume suits becomes that: a share that each node mounts, o
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.decode.asked import Asked, Claim, Offer
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.pod.volumes import OF_OTHERS, REFUSED, nfs_options
+from swarmpy.kubernetes.decode.request import Asked, Claim, Offer
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, VolumeSpec

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.kind import API_VERSION, kind_of
-from swarmpy.core.model.service import size_of
+from swarmpy.core.model.service import API_VERSION, kind_of, size_of
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns_columns import AGE, NAME, spec, status, text
-from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.columns import AGE, NAME, spec, status, text
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.kubernetes.encode.metadata import given, metadata
 from swarmpy.kubernetes.encode.workload import Count, budget
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import AutoscaleConfig

@@ -1,4 +1,7 @@
-"""What mapping a row to an object looks up: names, namespaces, and whose tasks are whose."""
+"""Whom the pods of a service belong to.
+
+What mapping a row to an object looks up: names, namespaces, and whose tasks are whose.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +12,9 @@ from typing import Any, TypeAlias
 
 from swarmpy.client.picture import Picture
 from swarmpy.core.model.events import node_name
-from swarmpy.core.model.service import is_job
-from swarmpy.kubernetes.encode.template import Template, template
+from swarmpy.core.model.service import API_VERSION, DEPLOYMENT, is_job, kind_of
+from swarmpy.kubernetes.encode.metadata import owner_reference
+from swarmpy.kubernetes.encode.pod_spec import Template, template
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
@@ -99,3 +103,18 @@ class Swarm:
         for task in self._picture.tasks.values():
             found[task.service_id].append(task)
         return found
+
+
+def owner_of_pod(swarm: Swarm, service: Service, made_like: Template) -> dict[str, Any] | None:
+    """Return who looks after the pods of a service; of a Deployment, the ReplicaSet between."""
+    kind, name = kind_of(service), swarm.name(service.spec.name, service.stack_id)
+    if kind == "Pod":
+        return None
+    if kind == DEPLOYMENT:
+        uid = replica_set_id(service, made_like.hash)
+        return owner_reference("apps/v1", "ReplicaSet", f"{name}-{made_like.hash}", uid)
+    return owner_reference(API_VERSION[kind], kind, name, service.id)
+
+
+def replica_set_id(service: Service, template_hash: str) -> str:
+    return f"{service.id}-{template_hash}"

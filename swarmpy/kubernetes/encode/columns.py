@@ -1,21 +1,121 @@
-"""The tables of what looks after pods."""
+"""The tables of what looks after pods.
+
+The table of pods. Its STATUS is a judgement: what people had better know first.
+
+Source: Kubernetes, pkg/printers/internalversion/printers.go, printPod.
+
+Columns that the tables of several kinds share.
+
+Source: Kubernetes, pkg/printers/internalversion/printers.go, and what kubectl prints.
+"""
 
 from __future__ import annotations
 
-from swarmpy.kubernetes.encode.age import since, span
+from collections.abc import Mapping
+from typing import Any
+
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.kubernetes.encode.columns_columns import (
-    AGE,
-    CONTAINERS,
-    NAME,
-    NOTHING,
-    SELECTOR,
-    selector,
-    spec,
-    status,
-)
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import seconds
+from swarmpy.kubernetes.encode.metadata import seconds, since, span
+
+NOTHING = "<none>"
+
+
+def text(one: Object, *path: str, default: str = "") -> str:
+    """Return what is under a path of fields, as text; `default` when there is nothing."""
+    found: Any = one
+    for field in path:
+        found = found.get(field) if isinstance(found, Mapping) else None
+    return default if found is None else str(found)
+
+
+def selector(labels: Mapping[str, str]) -> str:
+    """Return labels as they are typed after -l."""
+    return ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or NOTHING
+
+
+def _containers(one: Object) -> list[Object]:
+    """Return the containers of the pods that it makes, or that it is."""
+    spec = one["spec"].get("jobTemplate", one)["spec"]
+    found: list[Object] = spec.get("template", {"spec": spec})["spec"]["containers"]
+    return found
+
+
+def _selector(one: Object) -> str:
+    return selector(one["spec"].get("selector", {}).get("matchLabels", {}))
+
+
+NAME = Column("NAME", lambda one, _: one["metadata"]["name"])
+AGE = Column("AGE", lambda one, now_s: since(one["metadata"]["creationTimestamp"], now_s))
+CONTAINERS = (
+    Column("CONTAINERS", lambda one, _: ",".join(c["name"] for c in _containers(one)), wide=True),
+    Column("IMAGES", lambda one, _: ",".join(c["image"] for c in _containers(one)), wide=True),
+)
+SELECTOR = Column("SELECTOR", lambda one, _: _selector(one), wide=True)
+
+
+def status(header: str, field: str, *, wide: bool = False) -> Column:
+    """Return the column of a number in the status; one that is not there is 0."""
+    return Column(header, lambda one, _: text(one, "status", field, default="0"), wide)
+
+
+def spec(header: str, field: str, *, default: str = "", wide: bool = False) -> Column:
+    """Return the column of a field of the spec."""
+    return Column(header, lambda one, _: text(one, "spec", field, default=default), wide)
+
+
+def _pod_ready(pod: Object, _now_s: float) -> str:
+    statuses = pod["status"].get("containerStatuses", ())
+    ready = sum(1 for one in statuses if one["ready"])
+    return f"{ready}/{len(pod['spec']['containers'])}"
+
+
+def _restarts(pod: Object, _now_s: float) -> str:
+    return str(sum(one["restartCount"] for one in pod["status"].get("containerStatuses", ())))
+
+
+def status_word(pod: Object) -> str:
+    """Return in one word how a pod is."""
+    if "deletionTimestamp" in pod["metadata"]:
+        return "Terminating"
+    status = pod["status"]
+    inits = status.get("initContainerStatuses", ())
+    done = sum(1 for one in inits if one["ready"])
+    if done < len(inits):
+        return _init_word(inits[done]["state"], done, len(inits))
+    words = [_word(one["state"]) for one in status.get("containerStatuses", ())]
+    troubles = [word for word in words if word not in {"", "Completed"}]
+    if troubles:
+        return troubles[0]
+    if "Completed" in words:
+        return "Running" if "" in words else "Completed"
+    found: str = status["phase"]
+    return found
+
+
+def _word(state: Object) -> str:
+    """Return why a container does not run; "" when it does."""
+    if "running" in state:
+        return ""
+    kind, why = next(iter(state.items()))
+    return str(why.get("reason", kind))
+
+
+def _init_word(state: Object, done: int, total: int) -> str:
+    word = _word(state)
+    is_on_its_way = word in {"", "PodInitializing", "ContainerCreating"}
+    return f"Init:{done}/{total}" if is_on_its_way else f"Init:{word}"
+
+
+POD_COLUMNS = (
+    NAME,
+    Column("READY", _pod_ready),
+    Column("STATUS", lambda pod, _: status_word(pod)),
+    Column("RESTARTS", _restarts),
+    AGE,
+    Column("IP", lambda pod, _: text(pod, "status", "podIP", default=NOTHING), wide=True),
+    Column("NODE", lambda pod, _: text(pod, "spec", "nodeName", default=NOTHING), wide=True),
+)
 
 
 def _ready(one: Object, _now_s: float) -> str:

@@ -13,8 +13,7 @@ from typing import Any, TypeVar
 
 from swarmpy.core.model.file_versions import contents, family_of, newest_of
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.fields import given
-from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.kubernetes.encode.metadata import given, metadata
 from swarmpy.pb.objects_pb2 import Config, Secret
 
 R = TypeVar("R", Config, Secret)

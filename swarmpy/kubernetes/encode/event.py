@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.kind import kind_of
+from swarmpy.core.model.service import kind_of
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object, Swarm
 from swarmpy.kubernetes.encode.metadata import metadata, timestamp
-from swarmpy.kubernetes.encode.pod_pod import pod_name
+from swarmpy.kubernetes.encode.pod import pod_name
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event
 
 _KINDS = {"node": "Node", "cron job": "CronJob", "volume": "PersistentVolume"}

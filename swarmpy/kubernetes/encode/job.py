@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from swarmpy.core.model.kind import JOB
-from swarmpy.core.model.present_run import recorded
+from swarmpy.core.model.service import JOB, recorded
 from swarmpy.core.model.task import has_completed, has_failed, is_live, is_ready
 from swarmpy.core.orchestrator.cron import active
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.fields import given, whole
-from swarmpy.kubernetes.encode.metadata import metadata, owner_reference, timestamp
+from swarmpy.kubernetes.encode.metadata import given, metadata, owner_reference, timestamp, whole
 from swarmpy.kubernetes.encode.workload import services_of, workload
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, JobStatus, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE

@@ -1,34 +1,121 @@
-"""Every kind there is, in the order of `get all`."""
+"""Every kind there is, in the order of `get all`.
+
+The tables of what is not made of pods.
+"""
 
 from __future__ import annotations
 
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.encode import columns, other_columns, rbac
+from swarmpy.kubernetes.encode import columns, rbac
 from swarmpy.kubernetes.encode.autoscaling import (
     AUTOSCALER_COLUMNS,
     DISRUPTION_BUDGET_COLUMNS,
     autoscalers,
     disruption_budgets,
 )
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.columns import AGE, NAME, NOTHING, POD_COLUMNS, selector, text
 from swarmpy.kubernetes.encode.config import config_maps, secrets
 from swarmpy.kubernetes.encode.event import events
-from swarmpy.kubernetes.encode.ingress_ingress import INGRESS_COLUMNS, ingresses
+from swarmpy.kubernetes.encode.ingress import INGRESS_COLUMNS, ingresses
 from swarmpy.kubernetes.encode.job import cron_jobs, jobs
-from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.namespace import namespaces
+from swarmpy.kubernetes.encode.kind import Column, Kind
+from swarmpy.kubernetes.encode.metadata import since
 from swarmpy.kubernetes.encode.network_policy import NETWORK_POLICY_COLUMNS, network_policies
-from swarmpy.kubernetes.encode.node import nodes
-from swarmpy.kubernetes.encode.pod_columns import POD_COLUMNS
-from swarmpy.kubernetes.encode.pod_pod import pods
-from swarmpy.kubernetes.encode.replica_set import replica_sets
+from swarmpy.kubernetes.encode.node import ROLE_LABEL, namespaces, nodes
+from swarmpy.kubernetes.encode.pod import pods
 from swarmpy.kubernetes.encode.services import services
 from swarmpy.kubernetes.encode.volume import CLAIM_COLUMNS, VOLUME_COLUMNS, claims, volumes
 from swarmpy.kubernetes.encode.workload import (
     daemon_sets,
     deployments,
+    replica_sets,
     replication_controllers,
     stateful_sets,
 )
+
+
+def _node_status(node: Object, _now_s: float) -> str:
+    [ready] = (one["status"] for one in node["status"]["conditions"] if one["type"] == "Ready")
+    word = "Ready" if ready == "True" else "NotReady"
+    return f"{word},SchedulingDisabled" if node["spec"].get("unschedulable") else word
+
+
+def _roles(node: Object, _now_s: float) -> str:
+    labels = node["metadata"]["labels"]
+    roles = sorted(key.removeprefix(ROLE_LABEL) for key in labels if key.startswith(ROLE_LABEL))
+    return ",".join(roles) or NOTHING
+
+
+def _info(header: str, field: str, *, wide: bool = False) -> Column:
+    return Column(header, lambda node, _: text(node, "status", "nodeInfo", field), wide)
+
+
+NODE_COLUMNS = (
+    NAME,
+    Column("STATUS", _node_status),
+    Column("ROLES", _roles),
+    AGE,
+    _info("VERSION", "kubeletVersion"),
+    Column("INTERNAL-IP", lambda node, _: node["status"]["addresses"][0]["address"], wide=True),
+    _info("OS", "operatingSystem", wide=True),
+    _info("ARCHITECTURE", "architecture", wide=True),
+    _info("CONTAINER-RUNTIME", "containerRuntimeVersion", wide=True),
+)
+
+
+def _external(service: Object, _now_s: float) -> str:
+    spec = service["spec"]
+    if spec["type"] == "ExternalName":
+        return str(spec["externalName"])
+    ingress = service["status"]["loadBalancer"].get("ingress", ())
+    addresses = [*spec.get("externalIPs", ()), *(one["ip"] for one in ingress)]
+    waits = "<pending>" if spec["type"] == "LoadBalancer" else NOTHING
+    return ",".join(addresses) or waits
+
+
+def _ports(service: Object, _now_s: float) -> str:
+    found = [
+        f"{port['port']}:{port['nodePort']}/{port['protocol']}"
+        if port.get("nodePort", port["port"]) != port["port"]
+        else f"{port['port']}/{port['protocol']}"
+        for port in service["spec"].get("ports", ())
+    ]
+    return ",".join(found) or NOTHING
+
+
+SERVICE_COLUMNS = (
+    NAME,
+    Column("TYPE", lambda one, _: one["spec"]["type"]),
+    Column("CLUSTER-IP", lambda one, _: one["spec"].get("clusterIP") or NOTHING),
+    Column("EXTERNAL-IP", _external),
+    Column("PORT(S)", _ports),
+    AGE,
+    Column("SELECTOR", lambda one, _: selector(one["spec"].get("selector", {})), wide=True),
+)
+
+
+def _keys(one: Object, _now_s: float) -> str:
+    return str(len(one.get("data", ())) + len(one.get("binaryData", ())))
+
+
+CONFIG_MAP_COLUMNS = (NAME, Column("DATA", _keys), AGE)
+SECRET_COLUMNS = (NAME, Column("TYPE", lambda one, _: one["type"]), Column("DATA", _keys), AGE)
+NAMESPACE_COLUMNS = (NAME, Column("STATUS", lambda one, _: one["status"]["phase"]), AGE)
+
+
+def _involved(event: Object, _now_s: float) -> str:
+    return f"{event['involvedObject']['kind'].lower()}/{event['involvedObject']['name']}"
+
+
+EVENT_COLUMNS = (
+    Column("LAST SEEN", lambda event, now_s: since(event["lastTimestamp"], now_s)),
+    Column("TYPE", lambda event, _: event["type"]),
+    Column("REASON", lambda event, _: event["reason"]),
+    Column("OBJECT", _involved),
+    Column("MESSAGE", lambda event, _: event["message"]),
+)
+
 
 KINDS = (
     Kind("Pod", "pods", "v1", pods, POD_COLUMNS, ("po",), in_all=True),
@@ -46,7 +133,7 @@ KINDS = (
         "services",
         "v1",
         services,
-        other_columns.SERVICE_COLUMNS,
+        SERVICE_COLUMNS,
         ("svc",),
         in_all=True,
     ),
@@ -158,10 +245,10 @@ KINDS = (
         "configmaps",
         "v1",
         config_maps,
-        other_columns.CONFIG_MAP_COLUMNS,
+        CONFIG_MAP_COLUMNS,
         ("cm",),
     ),
-    Kind("Secret", "secrets", "v1", secrets, other_columns.SECRET_COLUMNS),
+    Kind("Secret", "secrets", "v1", secrets, SECRET_COLUMNS),
     Kind(
         "ServiceAccount",
         "serviceaccounts",
@@ -199,7 +286,7 @@ KINDS = (
         "nodes",
         "v1",
         nodes,
-        other_columns.NODE_COLUMNS,
+        NODE_COLUMNS,
         ("no",),
         has_namespace=False,
     ),
@@ -208,7 +295,7 @@ KINDS = (
         "namespaces",
         "v1",
         namespaces,
-        other_columns.NAMESPACE_COLUMNS,
+        NAMESPACE_COLUMNS,
         ("ns",),
         has_namespace=False,
     ),
@@ -217,7 +304,7 @@ KINDS = (
         "events",
         "v1",
         events,
-        other_columns.EVENT_COLUMNS,
+        EVENT_COLUMNS,
         ("ev",),
     ),
 )

@@ -1,4 +1,9 @@
-"""What every object begins with: its name, its labels, since when it is there."""
+"""How long something is or was, as kubectl's users read it: 90s, 5m10s, 3h, 4d2h.
+
+What every object begins with: its name, its labels, since when it is there.
+
+Builds objects field by field: what says nothing is left out; numbers become quantities.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +12,38 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
-from swarmpy.kubernetes.encode.fields import in_order
+_BINARY = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
+
+
+def given(**fields: Any) -> dict[str, Any]:
+    """Return the fields that say something; 0, False and what is empty do not."""
+    return {name: value for name, value in fields.items() if value}
+
+
+def in_order(entries: Mapping[str, str]) -> dict[str, str]:
+    """Return a mapping by its keys; protobuf's have no order that stays."""
+    return {key: entries[key] for key in sorted(entries)}
+
+
+def cpus(nano_cpus: int) -> str:
+    """Return cores as Kubernetes writes them: "2", "500m"; "" for none."""
+    if not nano_cpus:
+        return ""
+    whole, rest = divmod(nano_cpus, 1_000_000_000)
+    return f"{max(1, round(nano_cpus / 1_000_000))}m" if rest else str(whole)
+
+
+def size(length_bytes: int) -> str:
+    """Return bytes as Kubernetes writes them: "128Mi"; "" for none."""
+    for unit, factor in _BINARY:
+        if length_bytes and not length_bytes % factor:
+            return f"{length_bytes // factor}{unit}"
+    return str(length_bytes) if length_bytes else ""
+
+
+def whole(number: float) -> float | int:
+    """Return 3 for 3.0, so that it is printed so."""
+    return int(number) if number == int(number) else number
 
 
 def metadata(
@@ -56,3 +92,35 @@ def _moment(at_s: int) -> str:
 def seconds(moment: str) -> float:
     """Return seconds since the Unix epoch of what `timestamp` wrote."""
     return datetime.fromisoformat(moment).timestamp()
+
+
+_M, _H, _D, _Y = 60, 3600, 86_400, 365 * 86_400
+_STEPS = (
+    (2 * _M, (1, "s"), None),
+    (10 * _M, (_M, "m"), (1, "s")),
+    (3 * _H, (_M, "m"), None),
+    (8 * _H, (_H, "h"), (_M, "m")),
+    (2 * _D, (_H, "h"), None),
+    (8 * _D, (_D, "d"), (_H, "h")),
+    (2 * _Y, (_D, "d"), None),
+    (8 * _Y, (_Y, "y"), (_D, "d")),
+    (float("inf"), (_Y, "y"), None),
+)
+"""Below so many seconds: in this unit, and the rest in that one.  Source: Kubernetes,
+apimachinery, duration.HumanDuration."""
+
+
+def span(length_s: float) -> str:
+    """Return a length of time in one unit or two. Never negative: clocks differ."""
+    whole = max(0, int(length_s))
+    for limit_s, (unit_s, name), lesser in _STEPS:
+        if whole < limit_s:
+            text = f"{whole // unit_s}{name}"
+            rest = whole % unit_s // lesser[0] if lesser else 0
+            return f"{text}{rest}{lesser[1]}" if lesser and rest else text
+    raise AssertionError(length_s)
+
+
+def since(moment: str | None, now_s: float) -> str:
+    """Return how long ago a timestamp was."""
+    return span(now_s - seconds(moment)) if moment else "<unknown>"

@@ -6,10 +6,9 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.protocol import protocol_word
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns_columns import AGE, NAME, selector
-from swarmpy.kubernetes.encode.fields import given, in_order
+from swarmpy.kubernetes.encode.columns import AGE, NAME, selector
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.kubernetes.encode.metadata import given, in_order, metadata
 from swarmpy.pb.specs_pb2 import (
     LABEL_OPERATOR_DOES_NOT_EXIST,
     LABEL_OPERATOR_EXISTS,

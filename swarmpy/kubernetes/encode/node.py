@@ -1,20 +1,36 @@
-"""Nodes."""
+"""Nodes.
+
+Stacks as Namespaces. What is in no stack is in "default", which is always there.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.fields import given
-from swarmpy.kubernetes.encode.metadata import metadata, timestamp
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object, Swarm
+from swarmpy.kubernetes.encode.metadata import given, metadata, timestamp
 from swarmpy.kubernetes.encode.pod_spec import TAINT_EFFECTS, quantities
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Stack
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     NODE_ROLE_MANAGER,
     NODE_STATE_READY,
     NODE_STATE_UNKNOWN,
 )
+
+
+def namespaces(swarm: Swarm) -> Iterator[Object]:
+    rows = sorted(swarm.rows("stacks"), key=lambda row: row.name)
+    if all(row.name != DEFAULT_NAMESPACE for row in rows):
+        rows.insert(0, Stack(id=DEFAULT_NAMESPACE, name=DEFAULT_NAMESPACE))
+    for row in rows:
+        yield {
+            "apiVersion": "v1",
+            "kind": "Namespace",
+            "metadata": metadata(row, row.name, labels=row.labels),
+            "status": {"phase": "Terminating" if row.removing else "Active"},
+        }
+
 
 ROLE_LABEL = "node-role.kubernetes.io/"
 HOSTNAME_LABEL = "kubernetes.io/hostname"

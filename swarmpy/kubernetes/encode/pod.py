@@ -1,4 +1,11 @@
-"""How the containers of a task are, in Kubernetes' words.
+"""Pods: each task that runs, or may yet, and those of jobs that are over.
+
+A pod's name ends with the last letters of its task's id, so whoever takes its place has another
+name, as in Kubernetes. Tasks of stateful services, and those without a service's care, keep theirs.
+
+How a task is, as a PodStatus.
+
+How the containers of a task are, in Kubernetes' words.
 
 A plain task is its one container, so its own state says it; a pod reports each of its own.
 """
@@ -9,15 +16,29 @@ from collections.abc import Iterator
 from typing import Any
 
 from swarmpy.core.model.events import why_ended
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import CRASHES_ALLOWED
-from swarmpy.core.model.task import has_node, is_ended, is_ready, is_running
-from swarmpy.kubernetes.encode.fields import given
-from swarmpy.kubernetes.encode.metadata import timestamp
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.core.model.service import DEPLOYMENT, JOB, is_job, kind_of
+from swarmpy.core.model.task import (
+    has_node,
+    is_being_stopped,
+    is_ended,
+    is_live,
+    is_ready,
+    is_running,
+    keeps_slot,
+    readiness_since_ms,
+    since_ms,
+)
+from swarmpy.kubernetes.encode.cluster import Object, Swarm, owner_of_pod
+from swarmpy.kubernetes.encode.metadata import given, metadata, timestamp
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
     CONTAINER_STATE_RUNNING,
+    TASK_STATE_COMPLETE,
     TASK_STATE_REJECTED,
+    TASK_STATE_REMOVE,
     TASK_STATE_STARTING,
     ContainerStatus,
 )
@@ -144,3 +165,130 @@ def _status(  # noqa: PLR0913  one for each field
         "restartCount": restarts,
         "state": state,
     }
+
+
+def pod_status(task: Task, host_address: str) -> dict[str, Any]:
+    return {
+        "phase": phase(task),
+        "conditions": _conditions(task),
+        **given(
+            message=task.pending_reason or task.status.error,
+            hostIP=host_address,
+            podIP=pod_address(task),
+            startTime=timestamp(task.created_at_ms) if has_node(task) else None,
+            initContainerStatuses=container_statuses(task, init=True),
+            containerStatuses=container_statuses(task),
+        ),
+    }
+
+
+def last_heard(status: dict[str, Any]) -> dict[str, Any]:
+    """Return the status of a pod on a node that is down: how it is now, nobody knows.
+
+    Source: Kubernetes, Pod lifecycle, phase Unknown; its node controller's reason NodeLost.
+    """
+    ready = {"Ready", "ContainersReady"}
+    return {
+        **status,
+        "phase": "Unknown",
+        "reason": "NodeLost",
+        "conditions": [
+            {**one, "status": "Unknown"} if one["type"] in ready else one
+            for one in status["conditions"]
+        ],
+        "containerStatuses": [
+            {**one, "ready": False} for one in status.get("containerStatuses", ())
+        ],
+    }
+
+
+def phase(task: Task) -> str:
+    """Return Kubernetes' word for a task's state. What could not be made is still to come there."""
+    if task.status.state == TASK_STATE_COMPLETE:
+        return "Succeeded"
+    if is_ended(task) and task.status.state != TASK_STATE_REJECTED:
+        return "Failed"
+    return (
+        "Running" if TASK_STATE_REJECTED != task.status.state >= TASK_STATE_STARTING else "Pending"
+    )
+
+
+def pod_address(task: Task) -> str:
+    """Return the address of its first network."""
+    return task.addresses[0].address.partition("/")[0] if task.addresses else ""
+
+
+def _conditions(task: Task) -> list[dict[str, Any]]:
+    if not has_node(task):
+        reason = given(reason=task.pending_reason and "Unschedulable", message=task.pending_reason)
+        return [{"type": "PodScheduled", "status": "False", **reason}]
+    ready = "True" if is_ready(task) else "False"
+    changed = timestamp(readiness_since_ms(task) if ready == "True" else since_ms(task))
+    return [
+        {
+            "type": "PodScheduled",
+            "status": "True",
+            "lastTransitionTime": timestamp(task.created_at_ms),
+        },
+        {"type": "ContainersReady", "status": ready, "lastTransitionTime": changed},
+        {"type": "Ready", "status": ready, "lastTransitionTime": changed},
+    ]
+
+
+ID_LETTERS = 5
+
+
+def pods(swarm: Swarm) -> Iterator[Object]:
+    for task in swarm.rows("tasks"):
+        service = swarm.service(task.service_id)
+        if service is not None and is_shown(service, task):
+            yield pod(swarm, service, task)
+
+
+def is_shown(service: Service, task: Task) -> bool:
+    """Say whether Kubernetes would still have it: what was replaced or scaled away is forgotten."""
+    if task.desired_state == TASK_STATE_REMOVE:
+        return is_live(task)
+    return is_live(task) or keeps_slot(task) or is_job(service)
+
+
+def pod(swarm: Swarm, service: Service, task: Task) -> Object:
+    made_like = swarm.template(task)
+    labels = dict(made_like.labels)
+    kind = kind_of(service)
+    if kind == DEPLOYMENT:
+        labels["pod-template-hash"] = made_like.hash
+    elif kind == JOB:
+        labels["job-name"] = swarm.name(service.spec.name, service.stack_id)
+    node = swarm.node(task.node_id)
+    about = metadata(
+        task,
+        pod_name(swarm, service, task),
+        namespace=swarm.namespace(service.stack_id),
+        labels=labels,
+        owner=owner_of_pod(swarm, service, made_like),
+    )
+    if is_being_stopped(task):
+        about["deletionTimestamp"] = timestamp(task.updated_at_ms)
+    spec = made_like.spec
+    if task.node_id:
+        spec = {**spec, "nodeName": swarm.node_name(task.node_id)}
+    status = pod_status(task, node.status.address if node is not None else "")
+    if is_down(node) and has_node(task) and is_live(task):
+        status = last_heard(status)
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": about,
+        "spec": spec,
+        "status": status,
+    }
+
+
+def pod_name(swarm: Swarm, service: Service, task: Task) -> str:
+    if task.name:
+        return swarm.name(task.name, service.stack_id)
+    name = swarm.name(service.spec.name, service.stack_id)
+    if kind_of(service) == DEPLOYMENT:
+        name = f"{name}-{swarm.template(task).hash}"
+    return f"{name}-{task.id[-ID_LETTERS:]}"

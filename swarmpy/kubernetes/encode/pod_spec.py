@@ -1,21 +1,31 @@
-"""What a task is asked to run, as a PodSpec.
+"""Ends names that are made up: `generateName: run-` becomes run-x7kq2.
+
+The template of a pod: what all tasks of one version of a service have in common.
+
+What a task is asked to run, as a PodSpec.
 
 What Kubernetes has no word for is not in it: `swarmpy service inspect` shows a spec whole.
+
+Probes and hooks of a container, in Kubernetes' words.
+
+What a pod's containers have mounted: volumes, directories of the node, configs and secrets.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import hashlib
+import re
+import secrets
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.protocol import protocol_word
-from swarmpy.core.scheduler.attribute import NODE_LABEL
-from swarmpy.core.scheduler.constraint import OR
+from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
 from swarmpy.kubernetes.decode.pod.downward_api import from_literal
-from swarmpy.kubernetes.encode.fields import cpus, given, size, whole
-from swarmpy.kubernetes.encode.pod_volumes import Local, volume_mounts, volumes
-from swarmpy.kubernetes.encode.probes import lifecycle, probes
+from swarmpy.kubernetes.encode.metadata import cpus, given, in_order, size, whole
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -25,6 +35,9 @@ from swarmpy.pb.specs_pb2 import (
     TaskSpec,
 )
 from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_BIND,
+    MOUNT_TYPE_TMPFS,
+    MOUNT_TYPE_VOLUME,
     PULL_POLICY_ALWAYS,
     PULL_POLICY_IF_NOT_PRESENT,
     PULL_POLICY_NEVER,
@@ -35,10 +48,151 @@ from swarmpy.pb.types_pb2 import (
     TAINT_EFFECT_NO_SCHEDULE,
     TAINT_EFFECT_PREFER_NO_SCHEDULE,
     TOLERATION_OPERATOR_EXISTS,
+    FileReference,
+    HealthCheck,
+    Hook,
+    HttpAction,
+    Mount,
     PortConfig,
+    Probe,
     Resources,
     Toleration,
 )
+
+Local = Callable[[str], str]
+"""Stored name -> the name within its namespace."""
+
+
+def volumes(spec: TaskSpec, local: Local) -> list[dict[str, Any]]:
+    """Return each volume once, however many containers mount it."""
+    found: dict[str, dict[str, Any]] = {}
+    for container in all_containers(spec):
+        found.update((volume["name"], volume) for volume, _ in _mounted(container, local))
+    return list(found.values())
+
+
+def volume_mounts(container: ContainerSpec, local: Local) -> list[dict[str, Any]]:
+    """Return where a container has what."""
+    return [{"name": volume["name"], **mount} for volume, mount in _mounted(container, local)]
+
+
+def _mounted(
+    container: ContainerSpec, local: Local
+) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
+    """Yield each volume with the mount of it."""
+    for mount in container.mounts:
+        yield _volume(mount, local), given(mountPath=mount.target, readOnly=mount.read_only)
+    for reference in container.configs:
+        yield _files("configMap", "name", reference, local), _file_mount(reference)
+    for reference in container.secrets:
+        yield _files("secret", "secretName", reference, local), _file_mount(reference)
+
+
+def _volume(mount: Mount, local: Local) -> dict[str, Any]:
+    match mount.type:
+        case kind if kind == MOUNT_TYPE_VOLUME:
+            claim = local(mount.source)
+            return {"name": _label(claim), "persistentVolumeClaim": {"claimName": claim}}
+        case kind if kind == MOUNT_TYPE_BIND:
+            return {"name": _label("host" + mount.source), "hostPath": {"path": mount.source}}
+        case _:
+            in_memory = mount.in_memory or mount.type == MOUNT_TYPE_TMPFS
+            name = _label(local(mount.source) or "memory" + mount.target)
+            limits = given(medium=in_memory and "Memory", sizeLimit=size(mount.tmpfs_bytes))
+            return {"name": name, "emptyDir": limits}
+
+
+def _files(kind: str, field: str, reference: FileReference, local: Local) -> dict[str, Any]:
+    name = local(reference.name)
+    return {"name": _label(name), kind: {field: name}}
+
+
+def _file_mount(reference: FileReference) -> dict[str, Any]:
+    return given(mountPath=reference.target, subPath=reference.key, readOnly=True)
+
+
+def _label(text: str) -> str:
+    """Return a name that Kubernetes allows."""
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-") or "volume"
+
+
+def probes(container: ContainerSpec) -> dict[str, Any]:
+    """Return the fields of a container that say how it is asked how it is."""
+    found = {
+        field: probe(getattr(container, name))
+        for field, name in (
+            ("startupProbe", "startup_probe"),
+            ("readinessProbe", "readiness_probe"),
+            ("livenessProbe", "liveness_probe"),
+        )
+        if container.HasField(name)  # type: ignore[arg-type]  # names of fields, each of them
+    }
+    if container.HasField("health_check") and "livenessProbe" not in found:
+        found.update(given(livenessProbe=_of_health_check(container.health_check)))
+    return found
+
+
+def probe(one: Probe) -> dict[str, Any]:
+    return {
+        **_action(one),
+        **given(
+            initialDelaySeconds=whole(one.initial_delay_s),
+            periodSeconds=whole(one.period_s),
+            timeoutSeconds=whole(one.timeout_s),
+            successThreshold=one.success_threshold,
+            failureThreshold=one.failure_threshold,
+            terminationGracePeriodSeconds=whole(one.grace_s),
+        ),
+    }
+
+
+def lifecycle(container: ContainerSpec) -> dict[str, Any]:
+    """Return what is done after a container's start and before its end."""
+    return given(
+        postStart=_action(container.post_start) if container.HasField("post_start") else None,
+        preStop=_action(container.pre_stop) if container.HasField("pre_stop") else None,
+    )
+
+
+def _action(one: Probe | Hook) -> dict[str, Any]:
+    match one.WhichOneof("action"):
+        case "exec":
+            return {"exec": {"command": list(one.exec.command)}}
+        case "http_get":
+            return {"httpGet": _http(one.http_get)}
+        case "tcp_socket" if isinstance(one, Probe):
+            return {"tcpSocket": {"port": one.tcp_socket.port}}
+        case "grpc" if isinstance(one, Probe):
+            return {"grpc": given(port=one.grpc.port, service=one.grpc.service)}
+        case _:
+            return {}
+
+
+def _http(action: HttpAction) -> dict[str, Any]:
+    return given(
+        path=action.path or "/",
+        port=action.port,
+        host=action.host,
+        scheme="HTTPS" if action.tls else "HTTP",
+        httpHeaders=[{"name": name, "value": value} for name, value in action.headers.items()],
+    )
+
+
+def _of_health_check(check: HealthCheck) -> dict[str, Any]:
+    """A container that fails an engine's health check is replaced: that is liveness."""
+    kind, command = (check.test[0], list(check.test[1:])) if check.test else ("NONE", [])
+    if kind == "NONE":
+        return {}
+    return {
+        "exec": {"command": ["/bin/sh", "-c", *command] if kind == "CMD-SHELL" else command},
+        **given(
+            initialDelaySeconds=whole(check.start_period_s),
+            periodSeconds=whole(check.interval_s),
+            timeoutSeconds=whole(check.timeout_s),
+            failureThreshold=check.retries,
+        ),
+    }
+
 
 RESTART_IN_PLACE = {
     CONTAINER_RESTART_ALWAYS: "Always",
@@ -177,3 +331,39 @@ def _toleration(one: Toleration) -> dict[str, Any]:
         effect=TAINT_EFFECTS.get(one.effect),
         tolerationSeconds=whole(one.stay_s) if one.HasField("stay_s") else None,
     )
+
+
+HASH_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
+"""No vowels, and nothing that looks like one: no words come about.  Source: Kubernetes."""
+HASH_LENGTH = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Template:
+    hash: str
+    """Ends the name of its ReplicaSet; another one for any other template."""
+    labels: dict[str, str]
+    spec: dict[str, Any]
+    """Shared by all pods made from it: read it, do not write to it."""
+
+    def plainly(self) -> dict[str, Any]:
+        """Return it as workloads show it."""
+        return {"metadata": {"labels": self.labels}, "spec": self.spec}
+
+
+def template(spec: TaskSpec, ports: Iterable[PortConfig], local: Local, *, ends: bool) -> Template:
+    """Return the template of what a task is asked to be; see `pod_spec`."""
+    pod = pod_spec(spec, ports, local, ends=ends)
+    return Template(template_hash(spec), in_order(spec.labels), pod)
+
+
+def template_hash(spec: TaskSpec) -> str:
+    digest = hashlib.sha256(spec.SerializeToString(deterministic=True)).digest()
+    return "".join(HASH_LETTERS[byte % len(HASH_LETTERS)] for byte in digest[:HASH_LENGTH])
+
+
+LENGTH = 5
+
+
+def new_ending() -> str:
+    return "".join(secrets.choice(HASH_LETTERS) for _ in range(LENGTH))

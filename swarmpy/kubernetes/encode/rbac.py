@@ -8,10 +8,9 @@ from typing import Any
 from swarmpy.core.auth.rbac import BUILT_IN, USER
 from swarmpy.core.auth.resources import ACCESS
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns_columns import AGE, NAME
-from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.columns import AGE, NAME
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.kubernetes.encode.metadata import given, metadata
 from swarmpy.pb.access_pb2 import AccessRule, RoleSpec
 from swarmpy.pb.objects_pb2 import Role, RoleBinding
 

@@ -9,8 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.protocol import protocol_word
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.fields import given, in_order, whole
-from swarmpy.kubernetes.encode.metadata import metadata
+from swarmpy.kubernetes.encode.metadata import given, in_order, metadata, whole
 from swarmpy.pb.objects_pb2 import LoadBalancer, Service, VirtualAddress
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS, BalancedPort, EndpointMode
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig

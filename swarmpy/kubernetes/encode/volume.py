@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.columns_columns import AGE, NAME, text
-from swarmpy.kubernetes.encode.fields import given
+from swarmpy.kubernetes.encode.columns import AGE, NAME, text
 from swarmpy.kubernetes.encode.kind import Column
-from swarmpy.kubernetes.encode.metadata import metadata, timestamp
+from swarmpy.kubernetes.encode.metadata import given, metadata, timestamp
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 

@@ -15,9 +15,8 @@ from swarmpy.core.model.slots import held_slots
 from swarmpy.core.orchestrator.disruption import allowance
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
-from swarmpy.kubernetes.encode.cluster import Object, Swarm
+from swarmpy.kubernetes.encode.cluster import Object, Swarm, replica_set_id
 from swarmpy.kubernetes.encode.kind import Kind
-from swarmpy.kubernetes.encode.owner import replica_set_id
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.objects_pb2 import Node, Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec

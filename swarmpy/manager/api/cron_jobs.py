@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from swarmpy.core.orchestrator.cron import active, new_run, next_ms
-from swarmpy.core.stack.stack_cron_jobs import resolve_cron_job
+from swarmpy.core.stack.services import resolve_cron_job
 from swarmpy.core.stack.volumes import refuse_misused
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse
 from swarmpy.manager.api.services import names_for
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.manager.controllers.apply_actions import finder
 from swarmpy.pb.control_pb2 import (
     CreateCronJobRequest,
     CronJobSummary,

@@ -17,10 +17,10 @@ from swarmpy.core.model.file_versions import (
 from swarmpy.core.model.references import Names, file_references, resolve_references
 from swarmpy.core.model.service import is_job
 from swarmpy.errors import AlreadyExists, InUse, NotFound
-from swarmpy.manager.api.concerned import concerned
+from swarmpy.manager.api.lookup import concerned
 from swarmpy.manager.api.service_rows import set_spec
 from swarmpy.manager.context import Seat
-from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.queries.service_revisions import record
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec
 from swarmpy.store.table import Table

@@ -1,11 +1,17 @@
-"""Makes, changes, finds and forgets what tasks are shown as files: configs and secrets alike."""
+"""Secrets: what goes in never comes out of this API, only to the nodes that need it.
+
+Configs: files that tasks are shown. What is in one never changes: it gets versions.
+
+Makes, changes, finds and forgets what tasks are shown as files: configs and secrets alike.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from swarmpy.core.model.file_versions import new_version
+from swarmpy.core.model.file_versions import new_version, sizes
+from swarmpy.core.validation.stack import validate_config, validate_configs
 from swarmpy.manager.api.file_versions import (
     move_followers,
     newest,
@@ -13,8 +19,27 @@ from swarmpy.manager.api.file_versions import (
     refuse_taken_names,
     versions,
 )
-from swarmpy.manager.api.users import refuse_if_file_used
+from swarmpy.manager.api.lookup import refuse_if_file_used
 from swarmpy.manager.context import Seat
+from swarmpy.pb.control_pb2 import (
+    BatchCreateConfigsRequest,
+    BatchCreateResponse,
+    BatchCreateSecretsRequest,
+    CreateConfigRequest,
+    CreateSecretRequest,
+    GetConfigRequest,
+    GetSecretRequest,
+    ListConfigsRequest,
+    ListConfigsResponse,
+    ListSecretsRequest,
+    ListSecretsResponse,
+    RemoveConfigRequest,
+    RemoveConfigResponse,
+    RemoveSecretRequest,
+    RemoveSecretResponse,
+    UpdateConfigRequest,
+    UpdateSecretRequest,
+)
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 from swarmpy.store.table import Table
@@ -97,3 +122,79 @@ class VersionedFiles(Generic[R]):
                 self._editor(tx).delete(row.id)
 
         await self._seat.write(decide)
+
+
+class Configs:
+    def __init__(self, seat: Seat) -> None:
+        self._files: VersionedFiles[Config] = VersionedFiles(
+            seat,
+            Config,
+            lambda view: view.configs,
+            lambda tx: tx.configs,
+        )
+
+    async def create_config(self, request: CreateConfigRequest) -> Config:
+        validate_config(request.spec)
+        return await self._files.create(request.spec)
+
+    async def batch_create_configs(self, request: BatchCreateConfigsRequest) -> BatchCreateResponse:
+        specs = request.specs[:]
+        validate_configs(specs)
+        return BatchCreateResponse(ids=await self._files.create_all(specs))
+
+    async def update_config(self, request: UpdateConfigRequest) -> Config:
+        validate_config(request.spec)
+        return await self._files.update(request.spec)
+
+    async def get_config(self, request: GetConfigRequest) -> Config:
+        return await self._files.newest(request.config)
+
+    async def list_configs(self, _request: ListConfigsRequest) -> ListConfigsResponse:
+        return ListConfigsResponse(configs=await self._files.every())
+
+    async def remove_config(self, request: RemoveConfigRequest) -> RemoveConfigResponse:
+        await self._files.remove(request.config)
+        return RemoveConfigResponse()
+
+
+class Secrets:
+    def __init__(self, seat: Seat) -> None:
+        self._files: VersionedFiles[Secret] = VersionedFiles(
+            seat,
+            Secret,
+            lambda view: view.secrets,
+            lambda tx: tx.secrets,
+        )
+
+    async def create_secret(self, request: CreateSecretRequest) -> Secret:
+        validate_config(request.spec)
+        return without_data(await self._files.create(request.spec))
+
+    async def batch_create_secrets(self, request: BatchCreateSecretsRequest) -> BatchCreateResponse:
+        specs = request.specs[:]
+        validate_configs(specs)
+        return BatchCreateResponse(ids=await self._files.create_all(specs))
+
+    async def update_secret(self, request: UpdateSecretRequest) -> Secret:
+        validate_config(request.spec)
+        return without_data(await self._files.update(request.spec))
+
+    async def get_secret(self, request: GetSecretRequest) -> Secret:
+        return without_data(await self._files.newest(request.secret))
+
+    async def list_secrets(self, _request: ListSecretsRequest) -> ListSecretsResponse:
+        return ListSecretsResponse(secrets=map(without_data, await self._files.every()))
+
+    async def remove_secret(self, request: RemoveSecretRequest) -> RemoveSecretResponse:
+        await self._files.remove(request.secret)
+        return RemoveSecretResponse()
+
+
+def without_data(secret: Secret) -> Secret:
+    """Return what may be shown of a secret: how long it is, and not what."""
+    shown = Secret()
+    shown.CopyFrom(secret)
+    shown.sizes.update(sizes(secret.spec))
+    shown.spec.ClearField("data")
+    shown.spec.ClearField("entries")
+    return shown

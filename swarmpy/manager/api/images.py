@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.core.container.image_name import is_tagged_name, registry_of
-from swarmpy.core.container.images import digests_for
+from swarmpy.core.container.images import digests_for, is_tagged_name, registry_of
 from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
 from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse

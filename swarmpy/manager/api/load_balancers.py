@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.network.balancer import is_asked
-from swarmpy.core.network.balancer_trouble import trouble
+from swarmpy.core.network.balancer import is_asked, trouble
 from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound
 from swarmpy.manager.context import Seat

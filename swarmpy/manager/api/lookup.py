@@ -1,12 +1,80 @@
-"""Finds the node or task that a person means."""
+"""Finds the node or task that a person means.
+
+The configs and secrets that specs are about: a swarm may hold many more than one stack uses.
+
+Says which services and cron jobs refer to something: what is in use is not removed.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
+
+from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to, revision_of
+from swarmpy.core.model.references import file_references, task_spec
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import keeps_slot
-from swarmpy.errors import Ambiguous, NotFound
-from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.errors import Ambiguous, InUse, NotFound
+from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Node, Secret, Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import FileReference
+from swarmpy.store.table import Table
 from swarmpy.store.view import View
+
+
+def refuse_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:
+    """Raise InUse when a service or cron job refers to one of these versions of a file."""
+    for row in versions:
+        users = [
+            user
+            for user in (*view.services, *view.cron_jobs)
+            if any(refers_to(file, row) for file in REFERENCES[kind](task_spec(user)))
+        ]
+        _refuse(kind, family_of(row), users)
+
+
+def refuse_if_network_used(view: View, row: Network) -> None:
+    """Raise InUse when a service or cron job is attached to this network."""
+    users = [
+        user
+        for user in (*view.services, *view.cron_jobs)
+        if any(at.network in {row.id, row.spec.name} for at in task_spec(user).networks)
+    ]
+    _refuse("network", row.spec.name, users)
+
+
+def _refuse(kind: str, name: str, users: list[Service | CronJob]) -> None:
+    if users:
+        names = ", ".join(sorted(user.spec.name for user in users))
+        raise InUse(f"{kind} {name!r} is used by {names}", remedy="update or remove these first")
+
+
+R = TypeVar("R", Config, Secret)
+
+
+def concerned(
+    table: Table[R], names: Iterable[str], services: Iterable[ServiceSpec], stack_id: str = ""
+) -> list[R]:
+    """Return the rows of a stack, every revision of what is named, and what services refer to."""
+    references: list[FileReference] = [
+        file for service in services for file in file_references(service.task)
+    ]
+    rows: dict[str, R] = {}
+    if stack_id:
+        rows.update((row.id, row) for row in table.by("stack_id", stack_id))
+    named = {*names, *_names(references)}
+    families = named | {revision_of(name)[0] for name in named if "." in name}
+    for family in table.among("family", families):
+        rows.update((row.id, row) for row in table.by("family", family))
+    for file in references:
+        row = table.find(file.id)
+        if row is not None:
+            rows[row.id] = row
+    return list(rows.values())
+
+
+def _names(references: Iterable[FileReference]) -> Iterator[str]:
+    return (file.name for file in references if file.name)
 
 
 def find_node(view: View, reference: str) -> Node:

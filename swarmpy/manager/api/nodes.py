@@ -1,12 +1,17 @@
-"""Nodes: what they are, what they may take, which role they shall have."""
+"""Nodes: what they are, what they may take, which role they shall have.
+
+Better spread tasks, when somebody asks for it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from swarmpy.core.model.local_data import what_stays
+from swarmpy.core.model.actions import Evict
+from swarmpy.core.model.volumes import what_stays
 from swarmpy.core.network.policy import limited
 from swarmpy.core.network.ports import targets_of
+from swarmpy.core.orchestrator.rebalance import REASON, first, plan
 from swarmpy.core.scheduler.taint import tainted
 from swarmpy.core.validation.stack import validate_node_update
 from swarmpy.errors import WrongState
@@ -16,6 +21,7 @@ from swarmpy.manager.controllers.apply_actions import perform
 from swarmpy.manager.controllers.quorum import require_survival
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.leader import Lead
+from swarmpy.manager.queries.selectors import around
 from swarmpy.manager.removal import remember_removed
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
@@ -24,8 +30,11 @@ from swarmpy.pb.control_pb2 import (
     ListNodesRequest,
     ListNodesResponse,
     NodeGossip,
+    RebalanceRequest,
+    RebalanceResponse,
     RemoveNodeRequest,
     RemoveNodeResponse,
+    TaskMove,
     UpdateNodeRequest,
 )
 from swarmpy.pb.objects_pb2 import Node
@@ -38,6 +47,30 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
+
+MOVES = 100
+"""At most, unless the request says."""
+
+
+class Rebalance:
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def rebalance(self, request: RebalanceRequest) -> RebalanceResponse:
+        """Return which tasks move, or, on a dry run, would; the loops move them within budgets."""
+        await self._seat.read()
+
+        def decide(tx: Editor) -> RebalanceResponse:
+            view, now_ms = tx.view, self._seat.now_ms
+            moves = first(plan(view.nodes, view.tasks, around(view), now_ms), request.most or MOVES)
+            if not request.dry_run:
+                evictions = [Evict(move.task.id, REASON) for move in moves]
+                perform(tx, evictions, self._seat.ids, now_ms)
+            return RebalanceResponse(
+                moves=[TaskMove(task=move.task, to_node_id=move.to_node_id) for move in moves]
+            )
+
+        return await self._seat.write(decide)
 
 
 class Nodes:

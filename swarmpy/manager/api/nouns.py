@@ -6,32 +6,23 @@ from collections.abc import Callable
 
 from swarmpy.interfaces import Transport
 from swarmpy.manager.api.audit import Audit
-from swarmpy.manager.api.auth import Accounts
+from swarmpy.manager.api.auth import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.api.configs import Configs
 from swarmpy.manager.api.cron_jobs import CronJobs
-from swarmpy.manager.api.events import Events
-from swarmpy.manager.api.exec import Exec
-from swarmpy.manager.api.explain import Explain
+from swarmpy.manager.api.files import Configs, Secrets
 from swarmpy.manager.api.images import Images
 from swarmpy.manager.api.load_balancers import LoadBalancers
-from swarmpy.manager.api.logs import Logs
-from swarmpy.manager.api.networks import Networks
-from swarmpy.manager.api.nodes import Nodes
+from swarmpy.manager.api.networks import Networks, Routes
+from swarmpy.manager.api.nodes import Nodes, Rebalance
 from swarmpy.manager.api.objects import Objects
-from swarmpy.manager.api.rebalance import Rebalance
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.rollouts import Rollouts
-from swarmpy.manager.api.routes import Routes
-from swarmpy.manager.api.secrets import Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.api.streams import PortForward
-from swarmpy.manager.api.tasks import Tasks
-from swarmpy.manager.api.tokens import Tokens
-from swarmpy.manager.api.usage import Usage
+from swarmpy.manager.api.streams import Exec, Logs, PortForward
+from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volumes import Volumes
-from swarmpy.manager.api.watch import Watch
+from swarmpy.manager.api.watch import Events, Watch
 from swarmpy.manager.context import Seat
 from swarmpy.manager.leader import Lead
 

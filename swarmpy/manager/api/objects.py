@@ -1,18 +1,22 @@
 """Objects of any stacks, made, changed and removed in one transaction, as manifests name them.
 
 Unlike a stack's deployment this leaves alone what is not named.
+
+Removes single objects of stacks, whichever stacks they are in.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any
 
 from swarmpy.core.routes.route_parts import is_further_part
-from swarmpy.core.stack.service_care import keep_care, take_care
+from swarmpy.core.stack.services import FIELDS, keep_care, take_care
 from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
-from swarmpy.errors import AlreadyExists, NotFound
-from swarmpy.manager.api.removals import remove
-from swarmpy.manager.api.stack_changes import NAME_LABEL, StackChanges
+from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
+from swarmpy.manager.api.stacks import NAME_LABEL, StackChanges
+from swarmpy.manager.api.volumes import find_volume, let_go, users_of
 from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
@@ -21,11 +25,124 @@ from swarmpy.pb.control_pb2 import (
     ApplyObjectsResponse,
     DeleteObjectsRequest,
     DeleteObjectsResponse,
+    ObjectName,
     StackChange,
 )
-from swarmpy.pb.objects_pb2 import Stack
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.objects_pb2 import Service, Stack
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.store.transaction import Editor
+from swarmpy.store.view import View
+
+CARE = {noun: field for field, noun in FIELDS.items()}
+"""Kind of what is said of a service apart -> field of the service's spec that holds it."""
+TABLES = {
+    "service": "services",
+    "cron job": "cron_jobs",
+    "load balancer": "load_balancers",
+    "route": "routes",
+    "network policy": "network_policies",
+    "account": "accounts",
+    "role": "roles",
+    "role binding": "role_bindings",
+    "config": "configs",
+    "secret": "secrets",
+    "volume": "volumes",
+    "stack": "stacks",
+    **dict.fromkeys(CARE, "services"),
+}
+SHARED = frozenset({"config", "secret"})
+"""Kinds that services need: they do not go while one that stays does."""
+
+
+def remove(changes: StackChanges, objects: Iterable[ObjectName]) -> list[StackChange]:
+    """Let objects end and go; return for each whether it is "removed" or was "missing".
+
+    A stack takes with it all that is in it, its data, too.
+
+    Raises:
+        InUse: something that stays needs one of them.
+    """
+    found = {(one.kind, one.name): find_named(changes.tx.view, one) for one in objects}
+    there = {key: row for key, row in found.items() if row is not None}
+    ended = {row.id for (kind, _), row in there.items() if kind == "stack"}
+    by_stack: dict[str, set[tuple[str, str]]] = defaultdict(set)
+    for key, row in there.items():
+        if key[0] == "stack":
+            changes.end(row, volumes=True)
+        elif row.stack_id not in ended:
+            by_stack[row.stack_id].add(key)
+    for stack_id, leaving in by_stack.items():
+        _remove_from(changes, stack_id, leaving)
+    return [
+        StackChange(kind=kind, name=name, action="missing" if row is None else "removed")
+        for (kind, name), row in found.items()
+    ]
+
+
+def _remove_from(changes: StackChanges, stack_id: str, leaving: set[tuple[str, str]]) -> None:
+    spec = StackSpec(services=_left_alone(changes.tx.view, leaving))
+    routes = {name for kind, name in leaving if kind == "route"}
+
+    def leaves(kind: str, name: str) -> bool:
+        return (kind, name) in leaving or (kind == "route" and is_further_part(name, routes))
+
+    planned = changes.change(spec, stack_id, leaves)
+    gone = {(change.kind, change.name) for change in planned.changes if change.action == "removed"}
+    for kind, name in sorted(leaving):
+        if kind in SHARED and (kind, name) not in gone:
+            raise InUse(
+                f"{kind} {name!r} is used by a service that stays, or by what one was before",
+                remedy="remove or change that first, or in the same command",
+            )
+        if kind == "volume":
+            _remove_volume(changes.tx, name, {service for _, service in leaving})
+
+
+def _left_alone(view: View, leaving: Collection[tuple[str, str]]) -> list[ServiceSpec]:
+    """Return what services become that stay, and of which something is said no more."""
+    specs: dict[str, ServiceSpec] = {}
+    for kind, name in leaving:
+        for row in _said_of(view, kind, name) if kind in CARE else ():
+            if ("service", row.spec.name) not in leaving:
+                if row.id not in specs:
+                    specs[row.id] = ServiceSpec()
+                    specs[row.id].CopyFrom(row.spec)
+                specs[row.id].ClearField(CARE[kind])
+    return list(specs.values())
+
+
+def _said_of(view: View, kind: str, name: str) -> list[Service]:
+    """Return the services of which something apart, by its own name or by theirs, says this."""
+    field = CARE[kind]
+    return [
+        row
+        for row in view.services
+        if row.spec.HasField(field) and name in {getattr(row.spec, field).name, row.spec.name}
+    ]
+
+
+def _remove_volume(tx: Editor, name: str, leaving: Collection[str]) -> None:
+    row = find_volume(tx.view, name)
+    users = users_of(tx.view, row) - set(leaving)
+    if users:
+        raise InUse(
+            f"volume {name!r} is used by {', '.join(sorted(users))}",
+            remedy="remove these first, or in the same command",
+        )
+    let_go(tx, row)
+
+
+def find_named(view: View, wanted: ObjectName) -> Any:
+    """Return the row that has, or says, what is named; None when there is none."""
+    if wanted.kind not in {*TABLES, *CARE}:
+        raise InvalidInput(
+            f"kind {wanted.kind!r} is unknown, expected one of {', '.join([*TABLES, *CARE])}"
+        )
+    if wanted.kind in CARE:
+        return next(iter(_said_of(view, wanted.kind, wanted.name)), None)
+    index = "family" if wanted.kind in SHARED else "name"
+    rows = view.table(TABLES[wanted.kind]).by(index, wanted.name)
+    return rows[0] if rows else None
 
 
 class Objects:

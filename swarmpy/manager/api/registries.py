@@ -4,8 +4,8 @@ never come out of this API.
 
 from __future__ import annotations
 
-from swarmpy.core.container.image_name import registry_name
-from swarmpy.core.validation.validate_registry import validate_login
+from swarmpy.core.container.images import registry_name
+from swarmpy.core.validation.access import validate_login
 from swarmpy.errors import NotFound
 from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (

@@ -8,7 +8,7 @@ from swarmpy.manager.api.service_rows import restart, resume, return_to, roll_ba
 from swarmpy.manager.api.services import edit_service, names_for
 from swarmpy.manager.context import Seat
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.queries.service_revisions import record
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,

@@ -1,26 +1,38 @@
-"""Services: made, updated, scaled, removed, listed."""
+"""Services: made, updated, scaled, removed, listed.
+
+Counts, for people, how many of a service's tasks run and how many should.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests
-from swarmpy.core.model.service import can_be_scaled, resize
-from swarmpy.core.orchestrator.start_order import refuse_circle
+from swarmpy.core.model.job_status import is_done
+from swarmpy.core.model.service import (
+    REPLICATED_JOB,
+    can_be_scaled,
+    is_job,
+    is_of_this_version,
+    mode_of,
+    resize,
+    size_of,
+)
+from swarmpy.core.model.slots import slots_of
+from swarmpy.core.model.task import is_up, wants_to_run
+from swarmpy.core.orchestrator.depends_on import refuse_circle
 from swarmpy.core.stack.plan import Names, resolve_references
 from swarmpy.core.stack.services import refuse_ending
 from swarmpy.core.stack.volumes import refuse_misused
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, WrongState
-from swarmpy.manager.api.concerned import concerned
-from swarmpy.manager.api.ports import refuse_taken_ports
-from swarmpy.manager.api.service_rows import begin, set_spec
-from swarmpy.manager.api.tally import tally_of
+from swarmpy.manager.api.lookup import concerned
+from swarmpy.manager.api.service_rows import begin, refuse_taken_ports, set_spec
 from swarmpy.manager.api.volumes import let_go_of_service
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.volume_claims import finder
-from swarmpy.manager.queries.revisions_revisions import record
+from swarmpy.manager.controllers.apply_actions import finder
+from swarmpy.manager.queries.service_revisions import record
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -29,12 +41,39 @@ from swarmpy.pb.control_pb2 import (
     RemoveServiceRequest,
     RemoveServiceResponse,
     ScaleServiceRequest,
+    ServiceTally,
     UpdateServiceRequest,
 )
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
+
+
+def tally_of(view: View, service: Service) -> ServiceTally:
+    """Return a service's tally; one that is being removed wants nothing."""
+    tasks = view.tasks.by("service_id", service.id)
+    if service.removing:
+        wanted = 0
+    elif (size := size_of(service)) is not None:
+        wanted = size
+    elif mode_of(service) == REPLICATED_JOB:
+        wanted = service.spec.replicated_job.completions
+    else:
+        wanted = len({task.node_id for task in tasks if wants_to_run(task)})
+    return ServiceTally(
+        service_id=service.id,
+        running=sum(is_up(task, view.nodes.find(task.node_id)) for task in tasks),
+        wanted=wanted,
+        completed=_completed(service, tasks) if is_job(service) else 0,
+    )
+
+
+def _completed(service: Service, tasks: list[Task]) -> int:
+    return sum(
+        is_done(slot)
+        for slot in slots_of(task for task in tasks if is_of_this_version(service, task))
+    )
 
 
 class Services:

@@ -1,21 +1,88 @@
-"""Relays a client's TCP connection to a task. Task ports accept connections from nodes only."""
+"""Relays a client's TCP connection to a task. Task ports accept connections from nodes only.
+
+Logs: lines that only the nodes that run the tasks have.
+
+Commands that people run inside a task's container.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 from typing import Final
 
 from swarmpy.core.model.events import task_name
+from swarmpy.core.model.pod import container_key
 from swarmpy.core.model.task import is_ended
 from swarmpy.core.network.node_ports import node_port
-from swarmpy.errors import InvalidInput, Unavailable
-from swarmpy.manager.api.lookup import find_task
+from swarmpy.errors import InvalidInput, NotFound, Unavailable
+from swarmpy.manager.api.lookup import find_target, find_task
+from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.manager.server import Send
-from swarmpy.pb.control_pb2 import PortForwardFrame
+from swarmpy.pb.control_pb2 import ExecClientFrame, LogsRequest, PortForwardFrame
+from swarmpy.pb.dispatcher_pb2 import LogOptions
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
+
+
+class Exec:
+    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
+        self._seat = seat
+        self._lead = lead
+
+    async def exec(self, frames: AsyncIterator[ExecClientFrame], send: Send) -> None:
+        """Run a command in a task's container, or take part in what runs there; the first frame
+        says which.
+        """
+        async for first in frames:
+            if not first.start.task_id:
+                break
+            task = find_task(await self._seat.read(), first.start.task_id)
+            await self._lead().execs.run(task, first.start, frames, send)
+            return
+        raise InvalidInput("exec begins with a frame that says which task")
+
+
+class Logs:
+    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
+        self._seat = seat
+        self._lead = lead
+
+    async def logs(self, request: LogsRequest, send: Send) -> None:
+        """Send the lines of a service's or a task's containers, also of those that ended."""
+        view = await self._seat.read()
+        target = find_target(view, request.target)
+        options = LogOptions()
+        options.CopyFrom(request.options)
+        if not options.stdout and not options.stderr:
+            options.stdout = options.stderr = True
+        spec = target.spec.task if isinstance(target, Service) else target.spec
+        if container_key(spec, options.container) is None:
+            raise NotFound.named("container", options.container)
+        wanted = _of_service(target) if isinstance(target, Service) else _of_task(target)
+        await self._lead().logs.logs(wanted, options, send)
+
+
+def _of_service(service: Service) -> LogTarget:
+    return LogTarget(
+        tasks=lambda view: view.tasks.by("service_id", service.id),
+        may_grow=lambda view: service.id in view.services,
+    )
+
+
+def _of_task(task: Task) -> LogTarget:
+    def rows(view: View) -> list[Task]:
+        return [row for row in [view.tasks.find(task.id)] if row is not None]
+
+    return LogTarget(
+        tasks=rows,
+        may_grow=lambda view: any(not has_started(row) for row in rows(view)),
+    )
+
 
 CONNECT_S: Final = 5.0
 PIECE_BYTES: Final = 64 * 1024

@@ -1,26 +1,91 @@
-"""Tasks: listed, looked at and removed. Only control loops make them."""
+"""Tasks: listed, looked at and removed. Only control loops make them.
+
+What tasks use now.
+
+Why a task is where it is, or nowhere.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from swarmpy.core.container.step import wanted_stopped
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.task import is_live, wants_to_run
+from swarmpy.core.model.task import is_live, is_running, wants_to_run
+from swarmpy.core.scheduler.explain import Situation, explain_service, explain_task
 from swarmpy.core.validation.errors import Faults
-from swarmpy.manager.api.lookup import find_node, find_task
+from swarmpy.manager.api.lookup import find_node, find_target, find_task
+from swarmpy.manager.brokers.stats import rates
 from swarmpy.manager.context import Seat
+from swarmpy.manager.leader import Lead
 from swarmpy.pb.control_pb2 import (
+    ExplainRequest,
+    Explanation,
     GetTaskRequest,
     ListTasksRequest,
     ListTasksResponse,
+    MeasureTasksRequest,
+    MeasureTasksResponse,
     RemoveTaskRequest,
     RemoveTaskResponse,
+    TaskUse,
 )
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
+
+
+class Explain:
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def explain(self, request: ExplainRequest) -> Explanation:
+        view = await self._seat.read()
+        target = find_target(view, request.target)
+        situation = Situation(
+            nodes=list(view.nodes),
+            services=list(view.services),
+            tasks=list(view.tasks),
+            now_ms=self._seat.now_ms,
+        )
+        if isinstance(target, Service):
+            return explain_service(target, situation)
+        return explain_task(target, situation)
+
+
+BETWEEN_S = 1.0
+"""Between the two looks that tell how much of a core is used."""
+
+
+class Usage:
+    def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
+        self._seat = seat
+        self._lead = lead
+
+    async def measure_tasks(self, request: MeasureTasksRequest) -> MeasureTasksResponse:
+        """Look twice; tasks that do not run, or that nobody answers for, are left out."""
+        wanted = set(request.task_ids)
+        view = await self._seat.read()
+        tasks = [
+            task for task in view.tasks if is_running(task) and (not wanted or task.id in wanted)
+        ]
+        measuring = self._lead().measuring
+        before = await measuring.sample(tasks)
+        await self._seat.clock.sleep(BETWEEN_S)
+        used = rates(before, await measuring.sample(tasks))
+        return MeasureTasksResponse(
+            uses=[
+                TaskUse(
+                    task_id=task_id,
+                    nano_cpus=round(use.nano_cpus),
+                    memory_bytes=use.memory_bytes,
+                    received_bytes_per_s=use.received_bytes_per_s,
+                    sent_bytes_per_s=use.sent_bytes_per_s,
+                )
+                for task_id, use in used
+            ]
+        )
 
 
 class Tasks:

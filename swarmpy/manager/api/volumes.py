@@ -11,16 +11,15 @@ from swarmpy.core.allocator.volume_reattach import (
     reattach,
 )
 from swarmpy.core.model.events import task_name
-from swarmpy.core.model.ordinals import wanted_slots
 from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.service import wanted_slots
 from swarmpy.core.model.task import is_live
 from swarmpy.core.model.volumes import is_made_for_a_slot, mounted
-from swarmpy.core.validation.validate_volume import validate_volume
+from swarmpy.core.validation.files import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.volume_claims import finder
+from swarmpy.manager.controllers.apply_actions import finder, perform
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,

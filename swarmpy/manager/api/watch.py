@@ -1,17 +1,42 @@
-"""Every change of what is asked for, beginning with what is there now."""
+"""Every change of what is asked for, beginning with what is there now.
+
+Events: what happened, for people.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from swarmpy.core.model.events import concerns
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.api.secrets import without_data
+from swarmpy.manager.api.files import without_data
 from swarmpy.manager.context import Seat
 from swarmpy.manager.server import Send
-from swarmpy.pb.control_pb2 import RemovedRow, WatchBatch, WatchChange, WatchRequest
+from swarmpy.pb.control_pb2 import (
+    ListEventsRequest,
+    ListEventsResponse,
+    RemovedRow,
+    WatchBatch,
+    WatchChange,
+    WatchRequest,
+)
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange
+
+
+class Events:
+    def __init__(self, seat: Seat) -> None:
+        self._seat = seat
+
+    async def list_events(self, request: ListEventsRequest) -> ListEventsResponse:
+        """Return the events of one object (by id or name; of a service with those of its tasks),
+        or all, oldest first.
+        """
+        events = (await self._seat.read()).events
+        fits = [row for row in events if concerns(row, request.object)]
+        return ListEventsResponse(events=fits)
+
 
 COMMITS_WAITING = 256
 """For one slow client; past it they become one resync."""

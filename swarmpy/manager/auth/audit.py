@@ -17,7 +17,7 @@ from swarmpy.core.auth import audit
 from swarmpy.core.model.events import task_name
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.credential_check import certificate_of
-from swarmpy.manager.auth.rights import user_of
+from swarmpy.manager.auth.rbac import user_of
 from swarmpy.manager.context import Seat
 from swarmpy.manager.events import name_of
 from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT

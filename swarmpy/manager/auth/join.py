@@ -1,8 +1,30 @@
-"""Issues certificates over the join protocol: to new nodes, and to members whose own expired."""
+"""Answers nodes that have no valid certificate, on the cluster port ("swarmpy-join/1").
+
+joiner                          manager
+  <── JoinOffer (CA certificate)    the joiner compares it with its token's digest,
+  ──> JoinRequest (token, CSR)      and only then shows its secret
+  <── JoinResponse                  a certificate, or why not
+
+A member whose certificate has expired sends that certificate and a proof of possession instead
+of a token, or together with a token that was created for it.
+
+Issues certificates over the join protocol: to new nodes, and to members whose own expired.
+
+Forgets join tokens a day after their end; until then `token ls` says why one was refused.
+"""
 
 from __future__ import annotations
 
-from swarmpy.core.auth.ca_rotation import trusted_roots
+import asyncio
+from collections import OrderedDict
+from collections.abc import Coroutine, Iterable
+from typing import Any, Protocol, TypeVar
+
+import grpc
+import structlog
+
+from swarmpy.core.auth.audit import ANONYMOUS, conclude, printable
+from swarmpy.core.auth.ca_rotation import other_root, trusted_roots
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     from_wire,
@@ -10,13 +32,25 @@ from swarmpy.core.cluster.protocol_versions import (
     require_compatible,
 )
 from swarmpy.core.cluster.settings import DAY_S, certificate_grace_s
-from swarmpy.errors import PermissionDenied, TokenRefused, WrongState
+from swarmpy.core.model.actions import IN_ORDER, Decision, DeleteRow
+from swarmpy.errors import (
+    NoLeader,
+    PermissionDenied,
+    SwarmPyError,
+    TokenRefused,
+    Unavailable,
+    WrongState,
+)
+from swarmpy.interfaces import Clock, Transport
 from swarmpy.manager.auth.permission import require_member
 from swarmpy.manager.context import Seat
+from swarmpy.manager.controllers.base import ControlLoop
 from swarmpy.manager.dispatcher.session import role_due
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.manager.version_gate import is_upgraded
-from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse, QuorumMember
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
+from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse, QuorumMember
 from swarmpy.pb.objects_pb2 import JoinToken, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
 from swarmpy.pb.types_pb2 import (
@@ -25,10 +59,38 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
     NodeRole,
 )
+from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
+from swarmpy.rpc.frames import read_frame, write_frame
+from swarmpy.rpc.peer import Peer
 from swarmpy.security.possession import ProvenNode, verify_possession
 from swarmpy.security.tokens import matches
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
+from swarmpy.store.watch import RowChange
+
+KEPT_MS = 24 * 3600 * 1000
+
+
+class ExpiredTokens(ControlLoop):
+    """Keys are token ids."""
+
+    tables = ("join_tokens",)
+
+    def keys(self, view: View) -> Iterable[str]:
+        return [token.id for token in view.join_tokens]
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        return (change.id,)
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        token = view.join_tokens.find(key)
+        if token is None:
+            return IN_ORDER
+        forget_at_ms = token.expires_at_ms + KEPT_MS
+        if now_ms < forget_at_ms:
+            return Decision(look_again_ms=forget_at_ms)
+        return Decision((DeleteRow("join_tokens", key),))
+
 
 CERTIFICATE_TTL_S = 90 * 86400.0
 REMEDY = "make a new one on a manager: swarmpy token create"
@@ -208,3 +270,136 @@ def _new_node(node_id: str, role: NodeRole.ValueType, now_ms: int) -> Node:
         ),
         role=role,
     )
+
+
+log = structlog.get_logger()
+
+T = TypeVar("T")
+
+FAILURES_ALLOWED = 5
+FAILURES_FORGOTTEN_S = 60.0
+HOSTS_REMEMBERED = 1024
+
+
+class FailedJoins:
+    """Counts failed joins per host; five within a minute make it wait."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._failures: OrderedDict[str, list[float]] = OrderedDict()
+
+    def note(self, host: str) -> None:
+        """Count one more failure of `host`."""
+        self._failures[host] = [*self._recent(host), self._clock.monotonic()]
+        self._failures.move_to_end(host)
+        if len(self._failures) > HOSTS_REMEMBERED:
+            self._failures.popitem(last=False)
+
+    def check(self, host: str) -> None:
+        """Raise PermissionDenied while `host` has failed too often."""
+        if len(self._recent(host)) >= FAILURES_ALLOWED:
+            raise PermissionDenied(
+                f"{FAILURES_ALLOWED} joins from {host} were refused within a minute",
+                remedy="wait a minute, then join with a token that is good",
+            )
+
+    def _recent(self, host: str) -> list[float]:
+        since = self._clock.monotonic() - FAILURES_FORGOTTEN_S
+        return [at for at in self._failures.get(host, ()) if at > since]
+
+
+class AtHome(Protocol):
+    """Awaits work on the loop that the store lives on."""
+
+    async def __call__(self, work: Coroutine[Any, Any, T], /) -> T: ...
+
+
+async def here(work: Coroutine[Any, Any, T]) -> T:
+    """Await work where it is: the port is served by the store's own loop."""
+    return await work
+
+
+class JoinServer:
+    """Serves joins on every manager; one that does not lead asks the leader."""
+
+    def __init__(self, seat: Seat, transport: Transport, at_home: AtHome = here) -> None:
+        """`handle` may run on another loop than the store's; then `at_home` leads back to it."""
+        self._seat = seat
+        self._transport = transport
+        self._at_home = at_home
+        self._failed = FailedJoins(seat.clock)
+
+    async def handle(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, _peer: Peer | None
+    ) -> None:
+        """Serve one connection. Its caller closes it.
+
+        Raises:
+            OSError, asyncio.IncompleteReadError: the joiner hung up.
+            SwarmPyError: it sent something else, or nothing in time.
+        """
+        host = _host_of(writer)
+        try:
+            async with asyncio.timeout(self._seat.settings.join_timeout_s):
+                await write_frame(writer, await self._at_home(self._offer()))
+                request = await read_frame(reader, JoinRequest)
+                await write_frame(writer, await self._at_home(self._answer(host, request)))
+        except TimeoutError as error:
+            raise Unavailable(f"a join from {host} took too long") from error
+
+    async def _offer(self) -> JoinOffer:
+        cluster = self._seat.store.view.cluster
+        return JoinOffer(
+            ca_certificate_pem=cluster.ca_certificate_pem,
+            other_ca_certificate_pem=other_root(cluster),
+        )
+
+    async def _answer(self, host: str, request: JoinRequest) -> JoinResponse:
+        # Renewals guess no secret, and daemons repeat them: they must not lock out `rejoin`.
+        is_limited = bool(request.token_id) or not request.expired_certificate_pem
+        try:
+            if is_limited:
+                self._failed.check(host)
+            response = await self._admit(request)
+        except SwarmPyError as error:
+            if is_limited and not isinstance(error, Unavailable):
+                self._failed.note(host)
+            self._audit(host, request, "node", error)
+            log.warning("join_refused", host=host, token=request.token_id, error=str(error))
+            return JoinResponse(
+                error=error.message, remedy=error.remedy, error_class=type(error).__name__
+            )
+        self._audit(host, request, f"node/{response.node_id}", None)
+        log.info("join_granted", host=host, node=response.node_id, token=request.token_id)
+        return response
+
+    def _audit(self, host: str, request: JoinRequest, node: str, error: Exception | None) -> None:
+        verb = "rejoin" if request.expired_certificate_pem else "join"
+        entry = AuditEntry(api="join", user=ANONYMOUS, source=host, verb=verb, objects=[node])
+        entry.credential = printable(request.token_id)
+        conclude(entry, error)
+        if error is not None:
+            entry.outcome = AUDIT_OUTCOME_DENIED  # anybody can cause these, so they rotate apart
+        self._seat.record(entry)
+
+    async def _admit(self, request: JoinRequest) -> JoinResponse:
+        if self._seat.leads:
+            return await Enrollment(self._seat).admit(request)
+        leader = self._seat.leader_address()
+        if not leader:
+            consensus = self._seat.consensus
+            up = len(consensus.reachable() | {self._seat.node_id})
+            raise NoLeader.counted(up, len(consensus.members()))
+        channel: grpc.aio.Channel = self._transport.channel(leader)
+        try:
+            with errors_from_the_wire():
+                join: Any = DispatcherStub(channel).Join
+                answer: JoinResponse = await join(request, timeout=5.0)
+                return answer
+        finally:
+            await channel.close(None)
+
+
+def _host_of(writer: asyncio.StreamWriter) -> str:
+    peername = writer.get_extra_info("peername")
+    return str(peername[0]) if isinstance(peername, tuple) else str(peername or "")

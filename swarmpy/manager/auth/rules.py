@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USE
-from swarmpy.core.container.image_name import registry_of
+from swarmpy.core.container.images import registry_of
 from swarmpy.core.dns.zone import NO_STACK
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers

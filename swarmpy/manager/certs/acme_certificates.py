@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms, retry_ms
 from swarmpy.errors import Unavailable
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.pb.specs_pb2 import AcmeSettings

@@ -6,7 +6,7 @@ import structlog
 
 from swarmpy.core.auth.ca_rotation import advance, can_advance
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.objects_pb2 import CA_ROTATION_PHASE_ISSUE, CaRotationPhase
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View

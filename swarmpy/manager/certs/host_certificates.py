@@ -12,7 +12,7 @@ import structlog
 
 from swarmpy.core.routes.host_certificates import hosts_to_certify, renewal_ms
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.objects_pb2 import Certificate
 from swarmpy.security.trust import issuer_of
 from swarmpy.store.transaction import Editor

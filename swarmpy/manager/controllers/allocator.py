@@ -19,8 +19,8 @@ from swarmpy.core.model.events import Tell
 from swarmpy.core.model.task import is_ended, keeps_slot
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
+from swarmpy.manager.controllers.apply_actions import finder
 from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.volume_claims import finder
 from swarmpy.pb.objects_pb2 import Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store

@@ -11,10 +11,10 @@ import structlog
 from swarmpy.core.model.service import size_of
 from swarmpy.core.model.task import counts_for_service
 from swarmpy.core.orchestrator.autoscale import Use, Wish, decide, is_autoscaled, window_ms, wish
-from swarmpy.manager.brokers.measuring import Measuring, rates
+from swarmpy.manager.brokers.stats import Measuring, rates
 from swarmpy.manager.context import Seat
 from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.transaction import Editor

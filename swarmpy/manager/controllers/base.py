@@ -1,24 +1,46 @@
-"""A control loop: woken by the store, it decides key by key and commits what it decided."""
+"""A control loop: woken by the store, it decides key by key and commits what it decided.
+
+Does again and again what no control loop can: it looks at more than rows.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import heapq
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import ClassVar
 
+import structlog
+
 from swarmpy.core.model.actions import ACTIONS_AT_ONCE, Action, Decision
-from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull
+from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.duty import FULL_DISK_RETRY_S
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange, Watch
 from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+FULL_DISK_RETRY_S = 1.0
+"""Delay before a leader's duty repeats a write that was refused because the disk is full."""
+
+
+async def repeat(
+    look: Callable[[], Awaitable[None]], clock: Clock, every_s: float, hindered: str
+) -> None:
+    """Look until cancelled. What hinders a look is logged as `hindered`: the next may go better."""
+    while True:
+        try:
+            await look()
+        except SwarmPyError as error:
+            log.warning(hindered, error=str(error))
+        await clock.sleep(every_s)
+
 
 ALARMS_KEPT = 1000
 """Void alarms that may lie around besides those that count."""

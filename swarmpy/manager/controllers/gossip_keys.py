@@ -6,7 +6,7 @@ import structlog
 
 from swarmpy.core.cluster.keyring import KEY_BYTES, next_ring
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.types_pb2 import GossipKeyRing
 from swarmpy.store.transaction import Editor

@@ -1,17 +1,77 @@
-"""Makes room for waiting tasks of a higher priority. The decision is in core/orchestrator/preempt.py."""
+"""Makes room for waiting tasks of a higher priority. The decision is in core/orchestrator/preempt.py.
+
+Keeps tasks spread by itself, where the swarm is set to. The decision is in core/orchestrator/rebalance.py.
+
+Drains nodes for the time of their maintenance. The decision is in core/orchestrator/maintenance.py.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from swarmpy.core.model.actions import IN_ORDER, Decision
+from swarmpy.core.model.actions import IN_ORDER, Decision, Evict, take
+from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_maintenance
 from swarmpy.core.orchestrator.preempt import may_displace, reconcile
+from swarmpy.core.orchestrator.rebalance import REASON, first, plan
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.queries.selectors import around, settings
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
+
+
+class MaintenanceLoop(ControlLoop):
+    """One key per node, woken by the times of its window."""
+
+    tables: ClassVar[tuple[str, ...]] = ("nodes",)
+
+    def keys(self, view: View) -> Iterable[str]:
+        return [node.id for node in view.nodes]
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        return [change.id]
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        node = view.nodes.find(key)
+        if node is None:
+            return IN_ORDER
+        volumes, tasks = view.volumes.by("node_id", key), view.tasks.by("node_id", key)
+        return reconcile_maintenance(node, now_ms, volumes, tasks)
+
+
+BALANCE = "balance"
+"""The one key: a move changes what is best for the others."""
+MOVES_AT_ONCE = 1
+INTERVAL_S = 60.0
+
+
+class RebalanceLoop(ControlLoop):
+    """Looks now and then, not at each change: nothing is worse off for waiting."""
+
+    tables: ClassVar[tuple[str, ...]] = ("clusters",)
+
+    def keys(self, view: View) -> Iterable[str]:
+        return (BALANCE,)
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        return (BALANCE,)
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        assert key == BALANCE
+        policy = settings(view).rebalance
+        if not policy.automatic:
+            return IN_ORDER
+        moves = first(
+            plan(view.nodes, view.tasks, around(view), now_ms),
+            policy.moves_at_once or MOVES_AT_ONCE,
+        )
+        return take(
+            ((Evict(move.task.id, REASON),) for move in moves),
+            look_again_ms=now_ms + int((policy.interval_s or INTERVAL_S) * 1000),
+        )
+
 
 ROOM = "room"
 """The one key: who leaves for one task need not leave for another."""

@@ -1,20 +1,199 @@
-"""Moves services to a new spec, and back. The decision is in core/update/rollout.py."""
+"""Moves services to a new spec, and back. The decision is in core/update/rollout.py.
+
+Keeps stateful services at their size, slot by slot. The decision is in core/orchestrator/stateful.py.
+
+Keeps replicated services at their size. The decision is in core/orchestrator/replicated.py.
+
+Gives up tasks whose node will not tell their end. The decision is in core/orchestrator/eviction.py.
+
+Runs jobs to their end. The decision is in core/orchestrator/jobs.py.
+
+Starts the runs of cron jobs. The decision is in core/orchestrator/cron.py.
+
+Keeps one task of each global service on every node. Decided in core/orchestrator/global_mode.py.
+
+Replaces tasks that ended by themselves. The decision is in core/orchestrator/restart.py.
+
+Makes the tasks of bare services. The decision is in core/orchestrator/standalone.py.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import ClassVar
 
 from swarmpy.core.model.actions import IN_ORDER, Decision
-from swarmpy.core.model.service import LASTING
-from swarmpy.core.model.task_change import is_given_up
+from swarmpy.core.model.service import BARE, GLOBAL, JOBS, LASTING, REPLICATED, STATEFUL
+from swarmpy.core.model.task import awaits_restart, ends, is_being_stopped, is_given_up
+from swarmpy.core.model.volumes import is_bound
+from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
+from swarmpy.core.orchestrator.eviction import orphans
+from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
+from swarmpy.core.orchestrator.jobs import reconcile as reconcile_jobs
+from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicated
+from swarmpy.core.orchestrator.restart import restart
+from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
+from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
 from swarmpy.core.update.rollout import is_at_rest, roll_out
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.service_base import ServiceLoop, nodes_of, tasks_of
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.manager.controllers.base import ControlLoop
+from swarmpy.manager.controllers.service_base import FillingLoop, ServiceLoop, nodes_of, tasks_of
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
+
+
+class BareLoop(FillingLoop):
+    """One key per bare service."""
+
+    modes = frozenset({BARE})
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        tasks = tasks_of(view, service)
+        may_start = self.may_start(view, service, tasks)
+        return reconcile_bare(service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start)
+
+
+class RestartLoop(ServiceLoop):
+    """One key per service."""
+
+    tables: ClassVar[tuple[str, ...]] = ("services", "tasks")
+    modes = LASTING | JOBS
+
+    def concerned(self, changes: Sequence[RowChange]) -> bool:
+        return any(awaits_restart(change.new) for change in changes)
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        return restart(service, tasks_of(view, service), now_ms)
+
+
+class GlobalLoop(FillingLoop):
+    """One key per global service; any change of a node concerns them all."""
+
+    modes = frozenset({GLOBAL})
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        touched = super().touched(change)
+        return self.mine if change.table == "nodes" else touched
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        tasks = tasks_of(view, service)
+        may_start = self.may_start(view, service, tasks)
+        return reconcile_global_mode(
+            service, tasks, view.nodes.by_id(), now_ms, may_start=may_start
+        )
+
+
+class CronLoop(ControlLoop):
+    """One key per cron job, woken by its time and by its runs."""
+
+    tables: ClassVar[tuple[str, ...]] = ("cron_jobs", "services")
+
+    def keys(self, view: View) -> Iterable[str]:
+        return [cron_job.id for cron_job in view.cron_jobs]
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        if change.table == "cron_jobs":
+            return [change.id]
+        cron_job_id = (change.new or change.old).cron_job_id
+        return [cron_job_id] if cron_job_id else []
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        cron_job = view.cron_jobs.find(key)
+        if cron_job is None:
+            return IN_ORDER
+        return reconcile_cron(cron_job, view.services.by("cron_job_id", key), now_ms)
+
+
+class JobLoop(FillingLoop):
+    """One key per job; any change of a node may concern a global one."""
+
+    modes = JOBS
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        touched = super().touched(change)
+        return self.mine if change.table == "nodes" else touched
+
+    def concerned(self, changes: Sequence[RowChange]) -> bool:
+        return super().concerned(changes) or any(ends(old, new) for _, _, old, new in changes)
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        tasks = tasks_of(view, service)
+        may_start = self.may_start(view, service, tasks)
+        return reconcile_jobs(service, tasks, view.nodes.by_id(), now_ms, may_start=may_start)
+
+
+class EnforceLoop(ControlLoop):
+    """One key per node, also for one that is gone while tasks name it."""
+
+    tables: ClassVar[tuple[str, ...]] = ("nodes", "tasks")
+
+    def keys(self, view: View) -> Iterable[str]:
+        named = {task.node_id: None for task in view.tasks if task.node_id}
+        return {node.id: None for node in view.nodes} | named
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        return [change.id]
+
+    def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
+        tasks = (change.new for change in changes if change.new is not None)
+        return [task.node_id for task in tasks if is_being_stopped(task) and task.node_id]
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        tasks = view.tasks.by("node_id", key)
+        return orphans(key, view.nodes.find(key), tasks, now_ms)
+
+
+class ReplicatedLoop(FillingLoop):
+    """One key per replicated service."""
+
+    modes = frozenset({REPLICATED})
+
+    def concerned(self, changes: Sequence[RowChange]) -> bool:
+        """New tasks alone matter only where they are too many: most are its own."""
+        if not super().concerned(changes):
+            return False
+        view = self.store.view
+        service = view.services.find((changes[0].new or changes[0].old).service_id)
+        return (
+            service is None
+            or any(change.old is not None for change in changes)
+            or len(tasks_of(view, service)) > service.spec.replicated.replicas
+        )
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        tasks = tasks_of(view, service)
+        may_start = self.may_start(view, service, tasks)
+        return reconcile_replicated(
+            service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start
+        )
+
+
+class StatefulLoop(FillingLoop):
+    """One key per stateful service."""
+
+    tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "volumes")
+    modes = frozenset({STATEFUL})
+
+    def touched(self, change: RowChange) -> Iterable[str]:
+        if change.table == "volumes":
+            return [(change.new or change.old).service_id]
+        return super().touched(change)
+
+    def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
+        tasks = tasks_of(view, service)
+        may_start = self.may_start(view, service, tasks)
+        bound = {task.id for task in tasks if _is_bound(view, task)}
+        nodes = nodes_of(view, tasks)
+        return reconcile_stateful(service, tasks, nodes, now_ms, may_start=may_start, bound=bound)
+
+
+def _is_bound(view: View, task: Task) -> bool:
+    """Say whether a task's data is on its node, and nobody has given it up."""
+    used = (view.volumes.find(volume_id) for volume_id in task.volumes.values())
+    return any(one is not None and is_bound(one) and not one.removing for one in used)
 
 
 class RolloutLoop(ServiceLoop):

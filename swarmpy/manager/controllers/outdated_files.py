@@ -11,7 +11,7 @@ from swarmpy.core.model.file_versions import outdated
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.task import is_live, keeps_slot
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.store.table import Table
 from swarmpy.store.transaction import Editor

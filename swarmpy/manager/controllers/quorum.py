@@ -8,7 +8,7 @@ import structlog
 
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.duty import repeat
+from swarmpy.manager.controllers.base import repeat
 from swarmpy.manager.events import name_of, tell_of_node
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER

@@ -1,23 +1,31 @@
-"""The control loops that keep services as they are asked to be."""
+"""The control loops that keep services as they are asked to be.
+
+The loops that find a task its place: first what it must own, then the node it runs on.
+"""
 
 from __future__ import annotations
 
-from swarmpy.manager.controllers.bare import BareLoop
+from swarmpy.manager.controllers.allocator import Allocator
 from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.controllers.cron import CronLoop
-from swarmpy.manager.controllers.enforce import EnforceLoop
-from swarmpy.manager.controllers.global_mode import GlobalLoop
-from swarmpy.manager.controllers.jobs import JobLoop
-from swarmpy.manager.controllers.maintenance import MaintenanceLoop
-from swarmpy.manager.controllers.orchestrators import RolloutLoop
-from swarmpy.manager.controllers.reap import StackReapLoop, TaskReapLoop
-from swarmpy.manager.controllers.reaper import VolumeLoop
-from swarmpy.manager.controllers.rebalance import RebalanceLoop
-from swarmpy.manager.controllers.replicated import ReplicatedLoop
-from swarmpy.manager.controllers.restart import RestartLoop
+from swarmpy.manager.controllers.nodes import MaintenanceLoop, PreemptLoop, RebalanceLoop
+from swarmpy.manager.controllers.orchestrators import (
+    BareLoop,
+    CronLoop,
+    EnforceLoop,
+    GlobalLoop,
+    JobLoop,
+    ReplicatedLoop,
+    RestartLoop,
+    RolloutLoop,
+    StatefulLoop,
+)
+from swarmpy.manager.controllers.reaper import StackReapLoop, TaskReapLoop, VolumeLoop
 from swarmpy.manager.controllers.routes import RouteLoop
+from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeLoop
-from swarmpy.manager.controllers.stateful import StatefulLoop
+
+PLACEMENT_LOOPS: tuple[type[ControlLoop], ...] = (Allocator, Scheduler, PreemptLoop)
+
 
 ORCHESTRATION_LOOPS: tuple[type[ControlLoop], ...] = (
     ReplicatedLoop,

@@ -10,12 +10,12 @@ from typing import ClassVar
 from swarmpy.core.model.actions import IN_ORDER, Decision
 from swarmpy.core.model.task import is_ended, keeps_slot
 from swarmpy.core.scheduler.cache import Ledger
+from swarmpy.core.scheduler.pending_reason import begin_to_wait
 from swarmpy.core.scheduler.place import is_pending
-from swarmpy.core.scheduler.waiting import begin_to_wait
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.queries.placement_view import around
+from swarmpy.manager.queries.selectors import around
 from swarmpy.pb.objects_pb2 import Cluster, Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View

@@ -9,8 +9,7 @@ from typing import ClassVar
 from swarmpy.core.model.actions import IN_ORDER, Decision
 from swarmpy.core.model.node import is_down, is_drained
 from swarmpy.core.model.service import mode_of
-from swarmpy.core.model.task import keeps_slot
-from swarmpy.core.model.task_change import ends, is_placed, serves_otherwise, slot_is_otherwise
+from swarmpy.core.model.task import ends, is_placed, keeps_slot, serves_otherwise, slot_is_otherwise
 from swarmpy.core.orchestrator.depends_on import is_news, unmet
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock

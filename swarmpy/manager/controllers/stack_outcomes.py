@@ -10,7 +10,7 @@ from swarmpy.core.stack.outcome import is_open, judge
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import ControlLoop
-from swarmpy.manager.queries.revisions import revisions_of, state_of
+from swarmpy.manager.queries.stack_revisions import revisions_of, state_of
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_SUPERSEDED
 from swarmpy.store.store import Store
 from swarmpy.store.view import View

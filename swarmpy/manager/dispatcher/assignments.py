@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from swarmpy.core.container.image_name import images_of, registry_of
+from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.model.file_versions import (
     config_references,
     is_live,

@@ -5,8 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
-from swarmpy.core.network.policy import guard_of, is_about, looks_at
-from swarmpy.core.network.policy_groups import Group, Groups, is_guardable, stack_labels
+from swarmpy.core.network.policy import (
+    Group,
+    Groups,
+    guard_of,
+    is_about,
+    is_guardable,
+    looks_at,
+    stack_labels,
+)
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.view import View

@@ -18,7 +18,7 @@ from swarmpy.core.orchestrator.pod_events import pod_events
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import Seat
 from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.controllers.duty import FULL_DISK_RETRY_S
+from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.queries.image_pins import pin
 from swarmpy.pb.dispatcher_pb2 import TaskReport

@@ -1,4 +1,7 @@
-"""What the readers of one Compose file share."""
+"""What the readers of one Compose file share.
+
+`external`: an object that is there already, and what it is called.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +10,26 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarmpy.core.container.image_build import ImageBuild
+from swarmpy.core.container.images import ImageBuild
 from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.traefik.routers import Elsewhere
-from swarmpy.manifest.tree import Place
+from swarmpy.manifest.tree import Fields, Place
+
+
+def read_external(section: Reader) -> tuple[bool, str]:
+    """Return whether an object is external, and the name it is given, if any.
+
+    `external: {name: x}` is the older way to write `external: true` and `name: x`.
+    """
+    name = section.text("name")
+    if not isinstance(section.value("external"), Fields):
+        return section.boolean("external"), name
+    inner = section.section("external")
+    assert inner is not None, "it is a mapping"
+    given = inner.text("name")
+    inner.done()
+    return True, name or given
 
 
 @dataclass(frozen=True, slots=True)

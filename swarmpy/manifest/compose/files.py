@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.external import read_external
+from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import Fields
 from swarmpy.pb.specs_pb2 import EnvironmentSource

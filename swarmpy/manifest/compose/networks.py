@@ -6,8 +6,7 @@ from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
-from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.external import read_external
+from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.service.host import OTHERS
 from swarmpy.manifest.problems import nearest
 from swarmpy.manifest.reader import EXTENSION, Reader

@@ -12,8 +12,7 @@
 
 from __future__ import annotations
 
-from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.external import read_external
+from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.scalars import as_boolean
 from swarmpy.manifest.tree import Scalar

@@ -11,7 +11,7 @@ from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.manifest.compose.service.cron import POLICIES
 from swarmpy.manifest.compose.service.dependencies import CONDITIONS as WAITS
 from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
-from swarmpy.manifest.compose.service.placement import OPERATORS
+from swarmpy.manifest.compose.service.extension import OPERATORS
 from swarmpy.manifest.compose.service.pods import RESTARTS
 from swarmpy.manifest.compose.service.ports import MODES
 from swarmpy.manifest.export.container import Short, written_container

@@ -1,76 +1,59 @@
-"""Reads files of format version 1, which were not sealed. Nothing writes it any more.
-
-    log:       record | record ...
-    snapshot:  record(RaftSnapshotHeader) | state
-    record:    magic 4 | payload length 4 | crc32 4 | durable bytes 8 | payload
-
-The checksum also covers where the record stands. A tail that no later record proves to have
-been synced is cut, whatever it holds. Golden files in tests/raft/golden hold it fast.
-"""
+"""Reads one file of the log back, of this format version or of the one before."""
 
 from __future__ import annotations
 
-import struct
-import zlib
 from dataclasses import dataclass
-from typing import Final
+from pathlib import Path
 
-from swarmpy.pb.raft_pb2 import RaftRecord, RaftSnapshotHeader
-
-MAGIC: Final = b"\xa5Rc\n"
-_HEAD: Final = struct.Struct("<4sIIQ")
-_PAYLOAD_MAX_BYTES: Final = 64 << 20
+from swarmpy.pb.raft_pb2 import RaftBatch, RaftRecord
+from swarmpy.raft.storage import errors, old_format
+from swarmpy.raft.storage.file_header import FileHeader, read_header
+from swarmpy.raft.storage.records import Kind, is_torn, opened, whole_records
+from swarmpy.raft.storage.sealing import Sealing
 
 
 @dataclass(frozen=True, slots=True)
-class _Record:
-    payload: bytes
-    durable_bytes: int
+class LogFile:
+    """What a file holds up to `end`; what is behind that is a torn tail."""
+
+    records: list[RaftRecord]
     end: int
+    is_old: bool
+    previous_bytes: int | None = None
+    """The size of the file before, as this one knows it."""
 
 
-def read_log(data: bytes) -> tuple[list[RaftRecord], int]:
-    """Return the records up to the first byte that is none, and where that is."""
+def read_log_file(
+    data: bytes, path: Path, sealing: Sealing, before: LogFile | None, *, is_last: bool
+) -> LogFile:
+    """Return what a file holds; `before` is what the one before held.
+
+    Raises:
+        StorageCorrupt: it is damaged where it was synced, or it is not the file that belongs here.
+    """
+    header = read_header(data, path, sealing)
+    if header is not None:
+        return _read(data, path, header, is_last=is_last)
+    if not data.startswith(old_format.MAGIC):
+        raise errors.damaged(path, 0)
+    if before is not None and not before.is_old:
+        raise errors.older_after_newer(path)
+    records, end = old_format.read_log(data)
+    if end < len(data) and not (is_last and old_format.is_torn(data, end)):
+        raise errors.damaged(path, end)
+    return LogFile(records, end, is_old=True)
+
+
+def _read(data: bytes, path: Path, header: FileHeader, *, is_last: bool) -> LogFile:
     records: list[RaftRecord] = []
-    offset = 0
-    while (record := _record_at(data, offset)) is not None:
-        records.append(RaftRecord.FromString(record.payload))
-        offset = record.end
-    return records, offset
-
-
-def is_torn(data: bytes, offset: int) -> bool:
-    """Say whether no later record proves that what stood at `offset` had been synced."""
-    position = data.find(MAGIC, offset + 1)
-    while position >= 0:
-        record = _record_at(data, position)
-        if record is not None and record.durable_bytes > offset:
-            return False
-        position = data.find(MAGIC, position + 1)
-    return True
-
-
-def read_snapshot(data: bytes) -> tuple[RaftSnapshotHeader, bytes] | None:
-    """Return header and state; None when the file is incomplete or damaged."""
-    record = _record_at(data, 0)
-    if record is None:
-        return None
-    header = RaftSnapshotHeader.FromString(record.payload)
-    state = data[record.end :]
-    if len(state) != header.state_bytes or zlib.crc32(state) != header.state_crc32:
-        return None
-    return header, state
-
-
-def _record_at(data: bytes, offset: int) -> _Record | None:
-    if offset + _HEAD.size > len(data):
-        return None
-    magic, length, checksum, durable_bytes = _HEAD.unpack_from(data, offset)
-    end = offset + _HEAD.size + length
-    if magic != MAGIC or length > _PAYLOAD_MAX_BYTES or end > len(data):
-        return None
-    payload = data[offset + _HEAD.size : end]
-    place = struct.pack("<QQI", offset, durable_bytes, length)
-    if checksum != zlib.crc32(payload, zlib.crc32(place)):
-        return None
-    return _Record(payload, durable_bytes, end)
+    offset, number = len(header.data), -1
+    for record in whole_records(data, offset):
+        batch = opened(data, record, header.seal)
+        if batch is None or record.kind != Kind.BATCH or record.number <= number:
+            raise errors.altered(path, offset)
+        records.extend(RaftBatch.FromString(batch).records)
+        offset, number = record.end, record.number
+    has_first = number >= 0  # a file appears with its first record
+    if not has_first or (offset < len(data) and not (is_last and is_torn(data, offset))):
+        raise errors.damaged(path, offset)
+    return LogFile(records, offset, is_old=False, previous_bytes=header.content.previous_bytes)

@@ -25,11 +25,10 @@ import structlog
 from swarmpy.interfaces import AppendFile, Disk
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBatch, RaftRecord
 from swarmpy.raft.storage import errors
-from swarmpy.raft.storage.batches import Written, batches, needed_for, payload
 from swarmpy.raft.storage.disk import make_durable
 from swarmpy.raft.storage.file_header import FileHeader, make_header
-from swarmpy.raft.storage.log_file_log_file import LogFile, read_log_file
-from swarmpy.raft.storage.records import Kind, frame
+from swarmpy.raft.storage.log_file import LogFile, read_log_file
+from swarmpy.raft.storage.records import Kind, Written, batches, frame, needed_for, payload
 from swarmpy.raft.storage.sealing import Sealing
 
 log = structlog.get_logger()

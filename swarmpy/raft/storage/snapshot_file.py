@@ -17,7 +17,7 @@ from pathlib import Path
 import google_crc32c
 
 from swarmpy.pb.raft_pb2 import RaftSnapshotHeader
-from swarmpy.raft.storage import errors, log_file
+from swarmpy.raft.storage import errors, old_format
 from swarmpy.raft.storage.commands import Members, decode_members, encode_members
 from swarmpy.raft.storage.file_header import FileHeader, make_header, read_header
 from swarmpy.raft.storage.records import Kind, Record, frame, opened, whole_records
@@ -147,7 +147,7 @@ def _finished(
 
 
 def _read_old(data: bytes) -> StoredSnapshot | None:
-    old = log_file.read_snapshot(data)
+    old = old_format.read_snapshot(data)
     if old is None:
         return None
     header, state = old

@@ -10,8 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from swarmpy.core.container.image_build import ImageBuild
-from swarmpy.core.container.image_name import has_registry
+from swarmpy.core.container.images import ImageBuild, has_registry
 from swarmpy.errors import EngineUnavailable, ImageMissing
 
 TAG_LENGTH = 12

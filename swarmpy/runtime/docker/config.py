@@ -1,22 +1,31 @@
 """Turns a task into what the Docker Engine is asked to create. Pure; argv only, never a shell.
 
 Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
+
+What a container shares with its node, or is allowed or denied there. Pure.
+
+Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
+
+What a container is given of its node's devices, and where its lines go. Pure.
+
+Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 from math import ceil
 from typing import Any, TypeAlias
 
+from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.step import grace_of
 from swarmpy.core.model.protocol import protocol_word
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
-from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, DeviceRate, DeviceRequest, HostOptions
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
     MOUNT_TYPE_TMPFS,
@@ -26,10 +35,103 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
-from swarmpy.runtime.docker.device_config import device_settings
-from swarmpy.runtime.docker.host_config import host_settings
 from swarmpy.runtime.docker.network_config import endpoint_of, is_host, network_name
 from swarmpy.runtime.task_files import KeptFile
+
+
+def device_settings(spec: ContainerSpec) -> dict[str, Any]:
+    """Return the part of HostConfig that is about devices and logs; nothing where the spec asks
+    for nothing.
+    """
+    settings: dict[str, Any] = {}
+    if spec.devices:
+        settings["Devices"] = [_device(text) for text in spec.devices]
+    if spec.device_requests:
+        settings["DeviceRequests"] = [_request(one) for one in spec.device_requests]
+    if spec.log_driver or spec.log_options:
+        settings["LogConfig"] = {"Type": spec.log_driver, "Config": dict(spec.log_options)}
+    return settings
+
+
+def _device(text: str) -> dict[str, str]:
+    device = parse_device(text)
+    return {
+        "PathOnHost": device.path,
+        "PathInContainer": device.path_inside,
+        "CgroupPermissions": device.permissions,
+    }
+
+
+def _request(request: DeviceRequest) -> dict[str, Any]:
+    return {
+        "Driver": request.driver,
+        "Count": 0 if request.device_ids else request.count,
+        "DeviceIDs": list(request.device_ids) or None,
+        "Capabilities": [list(request.capabilities)],
+        "Options": dict(request.options),
+    }
+
+
+def host_settings(spec: ContainerSpec) -> dict[str, Any]:
+    """Return this part of HostConfig; nothing where the spec asks for nothing."""
+    host = spec.host
+    settings: dict[str, Any] = {
+        "Privileged": host.privileged,
+        "SecurityOpt": list(host.security_options),
+        "Sysctls": dict(host.sysctls),
+        "Ulimits": [{"Name": one.name, "Soft": one.soft, "Hard": one.hard} for one in host.ulimits],
+        "GroupAdd": list(host.groups),
+        "IpcMode": host.ipc,
+        "PidMode": host.pid,
+        "UTSMode": host.uts,
+        "UsernsMode": host.user_namespace,
+        "CgroupnsMode": host.cgroup,
+        "CgroupParent": host.cgroup_parent,
+        "Runtime": host.runtime,
+        "ShmSize": host.shm_bytes,
+        "OomScoreAdj": host.oom_score,
+        "OomKillDisable": host.no_oom_kill,
+        "StorageOpt": dict(host.storage_options),
+        "DeviceCgroupRules": list(host.device_rules),
+        "Annotations": dict(host.annotations),
+        "Dns": list(spec.dns.servers),
+        "DnsSearch": list(spec.dns.search),
+        "DnsOptions": list(spec.dns.options),
+        **_shares(host),
+        **_block_io(host.block_io),
+    }
+    return {key: value for key, value in settings.items() if value} | _swappiness(host)
+
+
+def _shares(host: HostOptions) -> dict[str, Any]:
+    return {
+        "CpuShares": host.cpu_shares,
+        "CpusetCpus": host.cpus,
+        "CpuRealtimeRuntime": host.realtime_us,
+        "CpuRealtimePeriod": host.realtime_period_us,
+        "MemorySwap": host.swap_bytes,
+    }
+
+
+def _swappiness(host: HostOptions) -> dict[str, int]:
+    """Return it apart: 0 means something."""
+    return {"MemorySwappiness": host.swappiness} if host.HasField("swappiness") else {}
+
+
+def _block_io(block_io: BlockIo) -> dict[str, Any]:
+    return {
+        "BlkioWeight": block_io.weight,
+        "BlkioWeightDevice": _rates(block_io.weights, "Weight"),
+        "BlkioDeviceReadBps": _rates(block_io.read_bytes, "Rate"),
+        "BlkioDeviceWriteBps": _rates(block_io.write_bytes, "Rate"),
+        "BlkioDeviceReadIOps": _rates(block_io.read_operations, "Rate"),
+        "BlkioDeviceWriteIOps": _rates(block_io.write_operations, "Rate"),
+    }
+
+
+def _rates(rates: Iterable[DeviceRate], key: str) -> list[dict[str, Any]]:
+    return [{"Path": one.path, key: one.rate} for one in rates]
+
 
 Json: TypeAlias = dict[str, Any]
 

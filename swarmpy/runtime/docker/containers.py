@@ -1,6 +1,8 @@
 """The containers of one node on its engine: makes, starts, finds and removes them, by task.
 
 In a pod each container has a name; in a plain task the name of its only one is "".
+
+Calls to the engine about one container that somebody may have made, or removed, already.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from docker import APIClient
+from docker.errors import APIError, ImageNotFound, NotFound
 
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import why_refused
@@ -20,7 +23,6 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.runtime.docker import container_calls
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import (
     NODE_LABEL,
@@ -30,14 +32,71 @@ from swarmpy.runtime.docker.config import (
     plan_container,
     use_image,
 )
-from swarmpy.runtime.docker.docker_pods import Pods, files_root
 from swarmpy.runtime.docker.gpus import Gpus
 from swarmpy.runtime.docker.images import Images
-from swarmpy.runtime.docker.networks import Networks, connect
-from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL
+from swarmpy.runtime.docker.networks import Networks, connect, takes_all_networks
+from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.task_files import forget_files, keep_files, memory_directory, refresh_files
+
+
+def inspect(client: APIClient, container_id: str) -> Json | None:
+    """Return what the engine says of a container; None when it is gone."""
+    try:
+        found: Json = client.inspect_container(container_id)
+    except NotFound:
+        return None
+    return found
+
+
+def image_user(client: APIClient, image: str) -> str:
+    """Return the USER of an image that the engine has; "" if it sets none."""
+    found: Json = client.inspect_image(image)  # type: ignore[no-untyped-call]
+    return str(found["Config"].get("User") or "")
+
+
+def create(client: APIClient, plan: ContainerPlan) -> str | None:
+    """Create and connect a container; return its id, or None when its image is not here."""
+    try:
+        made: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
+        made_id = str(made["Id"])
+    except ImageNotFound:
+        return None
+    except APIError as error:
+        made_id = _made_before(client, plan) if error.status_code == 409 else ""
+        if not made_id:
+            raise
+    connect(client, made_id, dict(plan.further_networks))
+    return made_id
+
+
+def _body(client: APIClient, plan: ContainerPlan) -> Json:
+    if not plan.further_networks or not takes_all_networks(client):
+        return plan.body
+    first = plan.body["NetworkingConfig"]["EndpointsConfig"]
+    return plan.body | {"NetworkingConfig": {"EndpointsConfig": {**first, **plan.further_networks}}}
+
+
+def _made_before(client: APIClient, plan: ContainerPlan) -> str:
+    """Return the id of the container that has the name, if it is the same task's; else ""."""
+    found = inspect(client, plan.name)
+    labels = found["Config"]["Labels"] if found else {}
+    wanted = plan.body["Labels"]
+    same = all(labels.get(key) == wanted[key] for key in (NODE_LABEL, TASK_LABEL))
+    return str(found["Id"]) if found and same else ""
+
+
+def remove(client: APIClient, container_id: str) -> None:
+    """Remove a container by force, with the volumes of it alone."""
+    try:
+        client.remove_container(container_id, v=True, force=True)
+    except NotFound:
+        return
+    except APIError as error:
+        if error.status_code != 409:  # somebody else removes it already
+            raise
+
 
 REMOVE_POLLS = 100
 REMOVE_POLL_S = 0.1
@@ -86,9 +145,7 @@ class Containers:
         container_id = (await self._known()).get(task_id, {}).get(name)
         if container_id is None:
             return None
-        found = await self._engine.ask(
-            "inspect a container", lambda c: container_calls.inspect(c, container_id)
-        )
+        found = await self._engine.ask("inspect a container", lambda c: inspect(c, container_id))
         if found is None:
             self._forget(task_id, name)
         return found
@@ -204,7 +261,7 @@ class Containers:
             return
         await self._engine.change(
             "remove a container",
-            lambda client: container_calls.remove(client, container_id),
+            lambda client: remove(client, container_id),
             pool=self._engine.removals,
         )
         await self._until_gone(container_id)
@@ -253,7 +310,7 @@ class Containers:
             use_image(plan, spec, image.reference, image.digest)
             if task.pod_security == RESTRICTED and spec.run_as_non_root:
                 user = await self._engine.ask(
-                    "inspect an image", lambda c: container_calls.image_user(c, image.reference)
+                    "inspect an image", lambda c: image_user(c, image.reference)
                 )
                 plan.body["User"] = non_root_user(spec, user)
         if await self._create(task, name, plan) is None:
@@ -265,7 +322,7 @@ class Containers:
             async with self._gpus.chosen(task, name, plan) as whole:
                 made_id = await self._engine.change(
                     f"create the container of {task.service_name or 'a task'}",
-                    lambda client: container_calls.create(client, whole),
+                    lambda client: create(client, whole),
                 )
         except TaskRefused as error:
             self._ids = None
@@ -280,9 +337,7 @@ class Containers:
     async def _until_gone(self, container_id: str) -> None:
         """Return when a removal that somebody else began has ended, too."""
         for _ in range(REMOVE_POLLS):
-            if not await self._engine.ask(
-                "inspect", lambda c: container_calls.inspect(c, container_id)
-            ):
+            if not await self._engine.ask("inspect", lambda c: inspect(c, container_id)):
                 return
             await self._clock.sleep(REMOVE_POLL_S)
         raise EngineUnavailable(f"container {container_id[:12]} is still being removed")

@@ -1,4 +1,7 @@
-"""Runs one more program in a container, with its input and output."""
+"""Takes part in what a container itself runs: its output from the beginning on, and its input.
+
+Runs one more program in a container, with its input and output.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +14,7 @@ import structlog
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
-from swarmpy.runtime.docker.client import Engine
-from swarmpy.runtime.docker.docker_stream import CHUNK_BYTES, Stream, open_stream
+from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
 from swarmpy.runtime.docker.logs import Frames
 from swarmpy.task_group import TaskGroup
 
@@ -118,3 +120,29 @@ def _refused(status: int, words: str) -> SwarmPyError:
     if status in {404, 409}:
         return WrongState(f"could not exec: {words}")
     return TaskRefused(f"could not exec: {words}")
+
+
+async def attach(
+    engine: Engine, inspected: dict[str, Any], stdin: AsyncIterator[ExecInput] | None
+) -> AsyncGenerator[ExecOutput, None]:
+    """Yield what comes out; the last item carries the exit code, or 0 when the container runs on.
+
+    Raises:
+        WrongState: the container does not run any more.
+    """
+    container_id: str = inspected["Id"]
+    asked = f"stream=1&logs=1&stdout=1&stderr=1&stdin={int(stdin is not None)}"
+    opened = open_stream(
+        engine.url, f"/containers/{container_id}/attach?{asked}", _attach_refused, {}
+    )
+    async with aclosing(converse(opened, stdin, tty=bool(inspected["Config"]["Tty"]))) as outputs:
+        async for output in outputs:
+            yield output
+    ended = await engine.ask(
+        "inspect a container", lambda client: client.inspect_container(container_id)
+    )
+    yield ExecOutput(exited=True, exit_code=int(ended["State"]["ExitCode"]))
+
+
+def _attach_refused(_status: int, words: str) -> SwarmPyError:
+    return WrongState(f"could not attach: {words}")

@@ -1,6 +1,8 @@
 """Brings images to the engine, and says which digest a tag meant there.
 
 A task does not contact a registry for an image that is present, unless its pull policy says so.
+
+How far the pull of an image is, from what an engine tells of its layers.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from docker.errors import APIError, ImageNotFound
 from docker.utils import parse_repository_tag
 from requests.exceptions import Timeout
 
-from swarmpy.core.container.image_name import DOCKER_HUB, pinned, registry_of, repository_of
+from swarmpy.core.container.images import DOCKER_HUB, pinned, registry_of, repository_of
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
 from swarmpy.pb.objects_pb2 import RegistryCredential
@@ -25,8 +27,46 @@ from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.pause_image import PROGRAM, image_tar
-from swarmpy.runtime.docker.pull_progress import PullProgress
 from swarmpy.runtime.go_names import go_architecture
+
+MEGABYTE = 1_000_000
+
+
+class PullProgress:
+    """Written by the thread that pulls, read by anybody."""
+
+    def __init__(self) -> None:
+        self._began = False
+        self._layers: dict[str, tuple[int, int]] = {}
+        """Layer -> bytes that came, of how many."""
+
+    def note(self, event: Mapping[str, Any]) -> None:
+        """Take in one event of `POST /images/create`."""
+        self._began = True
+        layer, status = str(event.get("id", "")), event.get("status")
+        detail = event.get("progressDetail") or {}
+        if status == "Downloading" and detail.get("total", 0) > 0:
+            self._layers[layer] = int(detail.get("current", 0)), int(detail["total"])
+        elif status in {"Download complete", "Pull complete"} and layer in self._layers:
+            total = self._layers[layer][1]
+            self._layers[layer] = total, total
+
+    def words(self) -> str:
+        """Return in one line how far it is. The total grows while the engine finds layers."""
+        if not self._began:
+            return "waits for other images to be pulled"
+        layers = dict(self._layers).values()
+        came, total = (sum(layer[i] for layer in layers) for i in (0, 1))
+        if not total:
+            return "pulling"
+        if came >= total:
+            return f"unpacking {_size(total)}"
+        return f"pulling {100 * came // total} % of {_size(total)}"
+
+
+def _size(count: int) -> str:
+    return f"{count / MEGABYTE:.0f} MB" if count >= MEGABYTE else f"{count / 1000:.0f} kB"
+
 
 log = structlog.get_logger()
 

@@ -6,6 +6,8 @@ when no container is attached to it, running or not.
 The exception is a network whose subnet is needed for a new one. Managers reuse a subnet when all
 its tasks have ended or their node is down, but the containers of those tasks can still be
 stopping, and exited ones are kept for their logs. The former are waited for, the latter ignored.
+
+Lets a container ask our name server on its networks' gateways, where that answers.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 
@@ -22,12 +25,12 @@ from docker.errors import APIError, NotFound
 from docker.utils import version_gte
 
 from swarmpy.core.allocator.subnets import overlap
+from swarmpy.core.network.overlay import gateway_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, ContainerPlan, Json
-from swarmpy.runtime.docker.named_plan import served_on, with_names
 from swarmpy.runtime.docker.network_config import (
     BRIDGE_OPTION,
     NETWORK_LABEL,
@@ -36,6 +39,50 @@ from swarmpy.runtime.docker.network_config import (
     network_body,
     network_name,
 )
+
+
+async def served_on(server: NameServer | None, networks: Mapping[str, Network]) -> dict[str, str]:
+    """Return the engine's name -> gateway of each network on which names are answered."""
+    served = {}
+    for network in networks.values():
+        if server is not None and network.subnet:
+            gateway = gateway_of(network.subnet)
+            if not await server.serve(network.id, gateway):
+                served[network_name(network.id)] = gateway
+    return served
+
+
+def with_names(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> ContainerPlan:
+    """Return a plan whose container asks the gateways in `served` what the engine does not know.
+
+    There the engine is told no name of a service: it would answer with those of the tasks that
+    run on it. Names that are the task's alone stay, so that they work when the daemon does not.
+    """
+    first: Json = plan.body.get("NetworkingConfig", {}).get("EndpointsConfig", {})
+    servers = [served[name] for name in (*first, *plan.further_networks) if name in served]
+    if not servers:
+        return plan
+    own = list(dict.fromkeys((task.name, task.hostname))) if task.name else []
+    servers += plan.body["HostConfig"].get("Dns", [])
+    return replace(
+        plan,
+        body={
+            **plan.body,
+            "HostConfig": {**plan.body["HostConfig"], "Dns": servers},
+            "NetworkingConfig": {"EndpointsConfig": _renamed(first, served, own)},
+        },
+        further_networks=_renamed(plan.further_networks, served, own),
+    )
+
+
+def _renamed(
+    endpoints: Mapping[str, Json], served: Mapping[str, str], own: list[str]
+) -> dict[str, Json]:
+    return {
+        name: {**endpoint, "Aliases": own} if name in served else endpoint
+        for name, endpoint in endpoints.items()
+    }
+
 
 log = structlog.get_logger()
 

@@ -17,8 +17,8 @@ from typing import Any
 from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
+from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.mount_conflicts import MountConflict
-from swarmpy.core.container.plugins import plugin_name
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import EngineUnavailable, WrongState
@@ -29,15 +29,13 @@ from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
-from swarmpy.runtime.docker.docker_attach import attach
-from swarmpy.runtime.docker.docker_logs import read_logs
-from swarmpy.runtime.docker.docker_usage import read_usage
 from swarmpy.runtime.docker.events import EventWatch
-from swarmpy.runtime.docker.exec import exec_body, run_exec
+from swarmpy.runtime.docker.exec import attach, exec_body, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses
+from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
-from swarmpy.runtime.docker.state import container_of
+from swarmpy.runtime.docker.state import container_of, read_usage
 from swarmpy.runtime.docker.volumes import ended_with, remove_volume, volume_ids
 from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.host_counts import host_counts

@@ -2,6 +2,12 @@
 
 For development, and for machines that have nothing else. Each task has a supervisor of its own
 (task_supervisor.py), so a node that restarts finds its tasks as they are.
+
+Takes a pod apart into plain tasks of one process each: processes share their machine anyway.
+
+The volumes of a node without an engine: directories that outlive the tasks that see them.
+
+What a node without an engine says of itself: its machine is all it has.
 """
 
 from __future__ import annotations
@@ -9,34 +15,119 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import platform
+import shutil
 import signal
+import socket
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 from pathlib import Path
 
+import psutil
+
+from swarmpy import __version__
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.model.pod import is_pod
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
 from swarmpy.runtime.disk_space import disk_space
+from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.health import Health, schedule_of
-from swarmpy.runtime.process import cgroup, process_volumes
+from swarmpy.runtime.host_counts import host_counts
+from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process import exec as process_exec
 from swarmpy.runtime.process.launch import chosen_ports, launch_of
 from swarmpy.runtime.process.logs import read_log
-from swarmpy.runtime.process.process_host import describe_host
-from swarmpy.runtime.process.process_pod import alone_of, ephemeral_volumes
-from swarmpy.runtime.process.process_table import session_usage
-from swarmpy.runtime.process.state import SIGKILL_CODE, container_of, process_end, signal_of
+from swarmpy.runtime.process.state import (
+    SIGKILL_CODE,
+    container_of,
+    process_end,
+    session_usage,
+    signal_of,
+)
 from swarmpy.runtime.process.task_directory import (
     APART,
     TaskDirectory,
     directories_of,
     task_directories,
 )
+from swarmpy.runtime.task_files import KeptFile
+from swarmpy.runtime.volume_name import volume_id, volume_name
+
+
+def describe_host(disk_bytes: int) -> NodeDescription:
+    """Return the machine's name, platform and capacity, with the size of the disk for tasks."""
+    return NodeDescription(
+        hostname=socket.gethostname(),
+        platform=Platform(os="linux", architecture=go_architecture(platform.machine())),
+        resources=Resources(
+            nano_cpus=(os.cpu_count() or 1) * 1_000_000_000,
+            memory_bytes=psutil.virtual_memory().total,
+            disk_bytes=disk_bytes,
+            generic=host_counts(),
+        ),
+        engine="process",
+        swarmpy_version=__version__,
+    )
+
+
+def keep_volumes(task: Task, needs: Dependencies, root: Path) -> list[KeptFile]:
+    """Make every named volume of a task below `root`; return where its task wants to see each."""
+    kept = []
+    for mount in task.spec.containers[0].mounts:
+        if mount.type != MOUNT_TYPE_VOLUME or not mount.source:
+            continue
+        volume = needs.volumes.get(mount.source)
+        path = root / (mount.source if volume is None else volume_name(volume))
+        path.mkdir(parents=True, exist_ok=True, mode=0o700)
+        kept.append(KeptFile(mount.target, path))
+    return kept
+
+
+def volume_ids(root: Path) -> frozenset[str]:
+    """Return the ids of the pinned and slot volumes below `root`."""
+    return frozenset(volume_id(path.name) for path in root.glob("*.*") if path.is_dir())
+
+
+def uses(task: Task, volume: Volume) -> bool:
+    return volume.id in task.volumes.values()
+
+
+def remove_volume(volume: Volume, root: Path) -> None:
+    shutil.rmtree(root / volume_name(volume), ignore_errors=True)
+
+
+def alone_of(task: Task) -> Iterator[tuple[str, Task]]:
+    """Yield, for each container, what comes after the task's id in its directory's name, and the
+    task of that container alone.
+    """
+    if not is_pod(task.spec):
+        yield "", task
+        return
+    for spec in (*task.spec.containers, *task.spec.init_containers):
+        alone = Task()
+        alone.CopyFrom(task)
+        del alone.spec.containers[:]
+        del alone.spec.init_containers[:]
+        alone.spec.containers.add().CopyFrom(spec)
+        yield APART + spec.name, alone
+
+
+def ephemeral_volumes(task: Task, root: Path) -> list[KeptFile]:
+    """Make the ephemeral volumes that a container mounts, below `root`; return where they are."""
+    kept = []
+    for mount in task.spec.containers[0].mounts:
+        if mount.type == MOUNT_TYPE_EPHEMERAL:
+            directory = root / mount.source
+            directory.mkdir(parents=True, exist_ok=True, mode=0o777)
+            kept.append(KeptFile(mount.target, directory))
+    return kept
+
 
 SUPERVISOR = Path(__file__).with_name("task_supervisor.py")
 START_TIMEOUT_S = 10.0
@@ -100,7 +191,7 @@ class ProcessRuntime:
         shown, memory = self._trees(directory)
         task_files.link_below(shown, task_files.keep_files(task.spec.containers[0], needs, memory))
         task_files.link_below(shown, ephemeral_volumes(task, self._ephemeral(task.id)))
-        task_files.link_below(shown, process_volumes.keep_volumes(task, needs, self._volumes))
+        task_files.link_below(shown, keep_volumes(task, needs, self._volumes))
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         for apart, alone in alone_of(task):
@@ -205,17 +296,17 @@ class ProcessRuntime:
         task_files.forget_files(self._ephemeral(task_id))
 
     async def volume_ids(self) -> frozenset[str]:
-        return await asyncio.to_thread(process_volumes.volume_ids, self._volumes)
+        return await asyncio.to_thread(volume_ids, self._volumes)
 
     async def remove_volume(self, volume: Volume) -> None:
         for directory in list(task_directories(self._root)):
-            if not directory.exists() or not process_volumes.uses(directory.task(), volume):
+            if not directory.exists() or not uses(directory.task(), volume):
                 continue
             of_task = directories_of(self._root, directory.task_id)
             if any(self._container(one).running for one in of_task):
                 raise WrongState(f"volume {volume.spec.name} is used by task {directory.task_id}")
             await self.remove(directory.task_id)
-        process_volumes.remove_volume(volume, self._volumes)
+        remove_volume(volume, self._volumes)
 
     async def remove_all(self) -> None:
         """End and forget every task of this node."""

@@ -1,4 +1,7 @@
-"""Tells how a process task is, from its directory and the machine's processes."""
+"""Tells how a process task is, from its directory and the machine's processes.
+
+Looks at the machine's processes through /proc (proc(5)).
+"""
 
 from __future__ import annotations
 
@@ -6,14 +9,60 @@ import asyncio
 import contextlib
 import os
 import signal
+from collections.abc import Iterator
+from pathlib import Path
 
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import grace_of
+from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process import cgroup
-from swarmpy.runtime.process.process_table import is_supervisor_of
 from swarmpy.runtime.process.task_directory import TaskDirectory
+
+_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+def is_alive(pid: int) -> bool:
+    """Tell whether a process runs; a zombie does not."""
+    fields = _stat(pid)
+    return bool(fields) and fields[0] not in {"Z", "X"}
+
+
+def session_usage(session: int) -> Usage:
+    """Return what all processes of a session use together."""
+    members = [fields for fields in _all() if int(fields[3]) == session]
+    return Usage(
+        cpu_seconds=sum(int(one[11]) + int(one[12]) for one in members) / _TICKS_PER_S,
+        memory_bytes=sum(int(one[21]) for one in members) * _PAGE_BYTES,
+        pids=len(members),
+    )
+
+
+def is_supervisor_of(pid: int, directory: Path) -> bool:
+    """Tell whether `pid` is the supervisor of this very task: process ids are used again."""
+    try:
+        argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return False
+    return os.fsencode(directory) in argv and is_alive(pid)
+
+
+def _all() -> Iterator[list[str]]:
+    for path in Path("/proc").iterdir():
+        if path.name.isdecimal() and (fields := _stat(int(path.name))):
+            yield fields
+
+
+def _stat(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat from the state on; [] when the process is gone."""
+    try:
+        text = Path(f"/proc/{pid}/stat").read_text()
+    except OSError:
+        return []
+    return text.rpartition(")")[2].split()
+
 
 SIGKILL_CODE = 128 + signal.SIGKILL
 SHUT_DOWN = "it was stopped from outside the swarm, as in a host shutdown"

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.kubernetes.encode.age import span
+from swarmpy.kubernetes.encode.metadata import span
 
 M, H, D, Y = 60, 3600, 86_400, 365 * 86_400
 

@@ -12,7 +12,7 @@ from swarmpy.client.streams import Changes
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.kubernetes.encode.cluster import Swarm
-from swarmpy.kubernetes.encode.ingress_ingress import ingresses
+from swarmpy.kubernetes.encode.ingress import ingresses
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, Stack
 

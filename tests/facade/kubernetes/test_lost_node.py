@@ -9,8 +9,8 @@ import pytest
 from swarmpy.client.picture import Picture
 from swarmpy.client.streams import Changes
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
-from swarmpy.kubernetes.encode.pod_columns import POD_COLUMNS
-from swarmpy.kubernetes.encode.pod_pod import pods
+from swarmpy.kubernetes.encode.columns import POD_COLUMNS
+from swarmpy.kubernetes.encode.pod import pods
 from swarmpy.kubernetes.encode.workload import daemon_sets
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,

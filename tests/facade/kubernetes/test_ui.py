@@ -6,7 +6,7 @@ import re
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.kubernetes.apiserver.place import place_of
+from swarmpy.kubernetes.apiserver.request import place_of
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.ui.files import FILES, ROOT, file_of
 

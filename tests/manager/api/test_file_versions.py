@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
-from swarmpy.manager.api.configs import Configs
 from swarmpy.manager.api.cron_jobs import CronJobs
-from swarmpy.manager.api.secrets import Secrets
+from swarmpy.manager.api.files import Configs, Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.context import Seat

@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import AlreadyExists, Ambiguous, Clash, InUse, InvalidInput, NotFound
-from swarmpy.manager.api.events import Events
-from swarmpy.manager.api.explain import Explain
 from swarmpy.manager.api.lookup import find_node, find_target, find_task
 from swarmpy.manager.api.networks import Networks
-from swarmpy.manager.api.tasks import Tasks
+from swarmpy.manager.api.tasks import Explain, Tasks
+from swarmpy.manager.api.watch import Events
 from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,

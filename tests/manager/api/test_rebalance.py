@@ -8,9 +8,9 @@ import pytest
 
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.api.rebalance import Rebalance
+from swarmpy.manager.api.nodes import Rebalance
 from swarmpy.manager.context import Seat
-from swarmpy.manager.controllers.rebalance import BALANCE, INTERVAL_S, RebalanceLoop
+from swarmpy.manager.controllers.nodes import BALANCE, INTERVAL_S, RebalanceLoop
 from swarmpy.pb.control_pb2 import RebalanceRequest, UpdateClusterRequest, UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, MaintenanceWindow, RebalancePolicy

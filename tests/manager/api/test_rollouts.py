@@ -11,7 +11,7 @@ from swarmpy.manager.api.rollouts import Rollouts
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.context import Seat
 from swarmpy.manager.controllers.apply_actions import perform
-from swarmpy.manager.queries.revisions_revisions import REVISIONS_KEPT
+from swarmpy.manager.queries.service_revisions import REVISIONS_KEPT
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ListRevisionsRequest,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.errors import InvalidInput
-from swarmpy.manager.api.routes import Routes
+from swarmpy.manager.api.networks import Routes
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificates
 from swarmpy.manager.context import Seat

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.manager.api.usage import BETWEEN_S, Usage
+from swarmpy.manager.api.tasks import BETWEEN_S, Usage
 from swarmpy.pb.control_pb2 import MeasureTasksRequest
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
 from tests.manager.fake_agent import FakeAgent, Swarm

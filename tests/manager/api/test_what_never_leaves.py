@@ -9,12 +9,11 @@ from typing import Any
 import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
+from swarmpy.manager.api.auth import Tokens
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.api.configs import Configs
-from swarmpy.manager.api.secrets import Secrets
+from swarmpy.manager.api.files import Configs, Secrets
 from swarmpy.manager.api.services import Services
 from swarmpy.manager.api.stacks import Stacks
-from swarmpy.manager.api.tokens import Tokens
 from swarmpy.manager.api.watch import Watch
 from swarmpy.manager.context import Seat
 from swarmpy.pb.control_pb2 import (

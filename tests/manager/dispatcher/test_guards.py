@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from swarmpy.core.model.selector import selects
+from swarmpy.core.model.labels import selects
 from swarmpy.manager.dispatcher.guards import Guards
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (

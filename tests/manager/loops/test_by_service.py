@@ -11,7 +11,7 @@ import pytest
 from swarmpy.core.model.actions import Decision
 from swarmpy.core.model.task import keeps_slot
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.replicated import ReplicatedLoop
+from swarmpy.manager.controllers.orchestrators import ReplicatedLoop
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_STARTED
 from swarmpy.pb.types_pb2 import (

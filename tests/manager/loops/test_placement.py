@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.placement import PLACEMENT_LOOPS
+from swarmpy.manager.controllers.registry import PLACEMENT_LOOPS
 from swarmpy.pb.objects_pb2 import Cluster, Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from kubernetes.client import models
 
-from swarmpy.kubernetes.decode.known_fields import known_fields
+from swarmpy.kubernetes.decode.objects import known_fields
 
 KINDS = (
     *("ConfigMap", "CronJob", "DaemonSet", "Deployment", "Ingress", "Job", "Namespace"),

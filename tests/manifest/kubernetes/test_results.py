@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.kubernetes.decode.asked import AskedObject
-from swarmpy.kubernetes.decode.results import results
+from swarmpy.kubernetes.decode.load import results
+from swarmpy.kubernetes.decode.request import AskedObject
 from swarmpy.manifest.tree import Place
 from swarmpy.pb.control_pb2 import ObjectName, StackChange
 

@@ -12,14 +12,12 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from swarmpy.core.auth.pod_security import checks_image_user
-from swarmpy.core.container.plugins import plugins_of
+from swarmpy.core.container.devices import plugins_of
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.scheduler.affinity import SkewRule, Term, skew_rules, terms_of
-from swarmpy.core.scheduler.domains import Domains
-from swarmpy.core.scheduler.load import HostPort, host_ports
-from swarmpy.core.scheduler.node_info import NodeTally
+from swarmpy.core.scheduler.node_info import HostPort, NodeTally, host_ports
 from swarmpy.core.scheduler.taint import Tolerance, tolerances
-from swarmpy.core.scheduler.topology import Neighbours
+from swarmpy.core.scheduler.topology import Domains, Neighbours
 from swarmpy.pb.objects_pb2 import Task
 
 _SAME_ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}

@@ -1,20 +1,54 @@
-"""Filters on what a node is. Their answer changes only when the node does."""
+"""Filters on what a node is. Their answer changes only when the node does.
+
+The filter on the plugins of a node's engine.
+"""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
 
 from swarmpy.core.model.node import is_drained, is_ready, takes_new_tasks
-from swarmpy.core.scheduler.attribute import NODE_LABEL, find_value
-from swarmpy.core.scheduler.constraint import Constraint, matches, parse
+from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
 from swarmpy.core.scheduler.filters.base import Filter, Need, platform_key
 from swarmpy.core.scheduler.node_info import NodeTally
 from swarmpy.core.scheduler.taint import refusing, shown
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import (
-    AVAILABILITY_PAUSE,
-    NODE_STATE_DOWN,
-)
+from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, NODE_STATE_DOWN
+
+
+class Plugins(Filter):
+    """The engine has the drivers that the task's logs and volumes need, or does not say."""
+
+    name = "plugins"
+
+    def asked(self, need: Need) -> bool:
+        return bool(need.plugins)
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return not _missing(need, on)
+
+    def wish(self, need: Need) -> str:
+        return _plugin_names(need.plugins)
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        missing = _missing(need, on)
+        return f"needs {self.wish(need)}; " + (
+            f"its engine has no {_plugin_names(missing)}" if missing else "its engine has it"
+        )
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        return f"install {_plugin_names(_missing(need, on))} on {on.name}, or choose another driver"
+
+
+def _missing(need: Need, on: NodeTally) -> frozenset[str]:
+    has = on.node.description.plugins
+    return need.plugins.difference(has) if has else frozenset()
+
+
+def _plugin_names(plugins: Iterable[str]) -> str:
+    """Return "log driver journald and volume driver nfs"."""
+    return " and ".join(name.replace("/", " driver ", 1) for name in sorted(plugins))
 
 
 class Ready(Filter):

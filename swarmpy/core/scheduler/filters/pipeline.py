@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.scheduler.filters.base import Filter, Need
-from swarmpy.core.scheduler.filters.disk_filter import DiskReservations, DiskRoom
-from swarmpy.core.scheduler.filters.generic_filter import GenericResources
-from swarmpy.core.scheduler.filters.node import Constraints, Kept, Platforms, Ready, Taints
-from swarmpy.core.scheduler.filters.plugin_filter import Plugins
+from swarmpy.core.scheduler.filters.node import Constraints, Kept, Platforms, Plugins, Ready, Taints
 from swarmpy.core.scheduler.filters.pod_security import PodSecurity
-from swarmpy.core.scheduler.filters.resources import HostPorts, MaxReplicas, Reservations
+from swarmpy.core.scheduler.filters.resources import (
+    DiskReservations,
+    DiskRoom,
+    GenericResources,
+    HostPorts,
+    MaxReplicas,
+    Reservations,
+)
 from swarmpy.core.scheduler.filters.topology import Affinity, AntiAffinity, TopologySpread
 from swarmpy.core.scheduler.node_info import NodeTally
 

@@ -1,9 +1,15 @@
-"""Filters on what is left of a node. Their answer may change with every task that is placed."""
+"""The filters on the disk of a node's engine.
+
+The filter on what a node has and no engine counts, such as GPUs.
+
+Filters on what is left of a node. Their answer may change with every task that is placed.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
+from swarmpy.core.container.devices import ALL
 from swarmpy.core.model.events import port_name
 from swarmpy.core.scheduler.filters.base import Filter, Need
 from swarmpy.core.scheduler.node_info import NodeTally
@@ -139,3 +145,103 @@ def memory(size_bytes: int) -> str:
 
 def _of_memory(size_bytes: int) -> str:
     return f"{memory(size_bytes)} of memory"
+
+
+class GenericResources(Filter):
+    """The node has as many left of what it says it has as the task reserves."""
+
+    name = "generic-resources"
+
+    def asked(self, need: Need) -> bool:
+        return bool(need.generic)
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return all(_is_free(kind, count, on) for kind, count in need.generic)
+
+    def wish(self, need: Need) -> str:
+        return _counted(need.generic)
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        return "; ".join(
+            f"needs {_counted([(kind, count)])}; {_stock(kind, on)}" for kind, count in need.generic
+        )
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        missing = [(kind, count) for kind, count in need.generic if not _is_free(kind, count, on)]
+        if all(_is_there(kind, count, on) for kind, count in missing):
+            return f"make room for {_counted(missing)} on {on.name}, or reserve less"
+        wanted = " ".join(
+            f"--generic-resource {kind}={1 if count >= ALL else count}"
+            for kind, count in need.generic
+        )
+        return f"add a node with swarmpy join {wanted}, or reserve less"
+
+
+def _is_free(kind: str, count: int, on: NodeTally) -> bool:
+    if count >= ALL:
+        return kind in on.generic_in_all and kind not in on.generic
+    return on.generic.get(kind, 0) + count <= on.generic_in_all.get(kind, 0)
+
+
+def _is_there(kind: str, count: int, on: NodeTally) -> bool:
+    """Say whether the node would have enough if nobody else reserved any."""
+    return kind in on.generic_in_all if count >= ALL else count <= on.generic_in_all.get(kind, 0)
+
+
+def _stock(kind: str, on: NodeTally) -> str:
+    if kind not in on.generic_in_all:
+        return "the node has none"
+    in_all = on.generic_in_all[kind]
+    return f"{max(0, in_all - on.generic.get(kind, 0))} of {in_all} are free"
+
+
+def _counted(generic: Iterable[tuple[str, int]]) -> str:
+    return " and ".join(f"{'all' if count >= ALL else count} {kind}" for kind, count in generic)
+
+
+class DiskRoom(Filter):
+    """The node's disk has room for one more task."""
+
+    name = "disk"
+
+    def asked(self, need: Need) -> bool:
+        return True
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return not on.node.status.disk_pressure
+
+    def wish(self, need: Need) -> str:
+        return "a node whose disk has room"
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        pressure = on.node.status.disk_pressure
+        return f"its disk is full: {pressure}" if pressure else "its disk has room"
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        return f"make room on {on.name}: docker system prune"
+
+
+class DiskReservations(Filter):
+    """The disk has as much left as the task reserves, whether the others use theirs or not."""
+
+    name = "disk-reservations"
+
+    def asked(self, need: Need) -> bool:
+        return bool(need.disk_bytes)
+
+    def passes(self, need: Need, on: NodeTally) -> bool:
+        return on.disk_bytes + need.disk_bytes <= on.disk_bytes_in_all
+
+    def wish(self, need: Need) -> str:
+        return _of_disk(need.disk_bytes)
+
+    def sentence(self, need: Need, on: NodeTally) -> str:
+        free = on.disk_bytes_in_all - on.disk_bytes
+        return f"needs {self.wish(need)}; {memory(free)} of {memory(on.disk_bytes_in_all)} are free"
+
+    def help(self, need: Need, on: NodeTally) -> str:
+        return make_room(on, (need.disk_bytes, on.disk_bytes, on.disk_bytes_in_all, _of_disk))
+
+
+def _of_disk(size_bytes: int) -> str:
+    return f"{memory(size_bytes)} of disk"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.scheduler.affinity import Term
-from swarmpy.core.scheduler.attribute import NODE_LABEL, find_value
+from swarmpy.core.scheduler.constraint import NODE_LABEL, find_value
 from swarmpy.core.scheduler.filters.base import Filter, Need
 from swarmpy.core.scheduler.node_info import NodeTally
 from swarmpy.core.scheduler.topology import Skew

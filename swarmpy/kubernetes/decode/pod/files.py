@@ -6,10 +6,9 @@ from collections.abc import Callable, Mapping, MutableSequence, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
-from swarmpy.kubernetes.decode.pod.amounts import Tell, read_amount
 from swarmpy.kubernetes.decode.pod.downward_api import INDEX, INDEX_IN_FILES, read_field
-from swarmpy.kubernetes.decode.pod.references import read_reference
-from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.resources import Tell, read_amount
+from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec

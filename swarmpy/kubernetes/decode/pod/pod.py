@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from swarmpy.core.model.pod import all_containers
-from swarmpy.kubernetes.decode.asked import HOST, PODS
 from swarmpy.kubernetes.decode.pod.container import read_container
-from swarmpy.kubernetes.decode.pod.placement import read_placement
-from swarmpy.kubernetes.decode.pod.priority import read_priority
+from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.kubernetes.decode.pod.volumes import read_volumes
+from swarmpy.kubernetes.decode.request import HOST, PODS
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from swarmpy.kubernetes.decode.context import Context
-from swarmpy.kubernetes.decode.pod.port import read_port
+from swarmpy.kubernetes.decode.pod.scope import read_port
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from swarmpy.core.container.variables import expand
+from swarmpy.core.container.template import expand
 from swarmpy.kubernetes.decode.context import Context
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec

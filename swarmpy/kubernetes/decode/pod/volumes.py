@@ -8,9 +8,8 @@ from typing import TypeAlias
 
 from swarmpy.core.container.template import is_template
 from swarmpy.kubernetes.decode.pod.files import downward_volume, file_volume, projected_volume
-from swarmpy.kubernetes.decode.pod.references import stored
 from swarmpy.kubernetes.decode.pod.resources import AMOUNT
-from swarmpy.kubernetes.decode.pod.scope import PodScope
+from swarmpy.kubernetes.decode.pod.scope import PodScope, stored
 from swarmpy.kubernetes.decode.pod.volume_mount import VolumeMount
 from swarmpy.kubernetes.decode.quantity import whole
 from swarmpy.manifest.reader import Reader

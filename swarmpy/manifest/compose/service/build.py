@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.core.container.image_build import ImageBuild
+from swarmpy.core.container.images import ImageBuild
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import Declared
 from swarmpy.manifest.reader import Reader, as_text

@@ -1,24 +1,31 @@
-"""What a service says of its container. Further ones of a pod are written in the same words."""
+"""What a service says of its container. Further ones of a pod are written in the same words.
+
+Variables and labels of a container: written there, and in files that it names.
+
+A command: a list of words, or a line that is split as a shell does.
+"""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import Declared, read_references, read_sources
-from swarmpy.manifest.compose.service.argv import read_argv
 from swarmpy.manifest.compose.service.build import read_build
-from swarmpy.manifest.compose.service.devices import (
+from swarmpy.manifest.compose.service.host import (
     read_device_requests,
     read_devices,
+    read_dns,
+    read_host,
     read_logging,
 )
-from swarmpy.manifest.compose.service.environment import read_environment, read_labels
-from swarmpy.manifest.compose.service.host import read_dns, read_host
 from swarmpy.manifest.compose.service.mounts import read_mounts
-from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Items
+from swarmpy.manifest.dotenv import read_dotenv, read_raw
+from swarmpy.manifest.reader import Reader, as_text
+from swarmpy.manifest.tree import Fields, Items, Value
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
     PULL_POLICY_ALWAYS,
@@ -27,6 +34,73 @@ from swarmpy.pb.types_pb2 import (
     HealthCheck,
     PullPolicy,
 )
+
+
+def read_argv(section: Reader, key: str) -> list[str]:
+    """Return the words of the command under `key`."""
+    if isinstance(section.value(key), Items):
+        return section.texts(key)
+    text = section.text(key)
+    try:
+        return shlex.split(text)
+    except ValueError as error:
+        section.fault(key, f"{str(error).lower()} in {text!r}", "words as a shell splits them")
+        return []
+
+
+FORMATS = {"raw": read_raw}
+
+
+def read_environment(service: Reader, context: Context) -> dict[str, str]:
+    """Return env_file's variables, then environment's; a bare NAME is taken from outside."""
+    found = _from_files(service, "env_file", context)
+    found.update(service.pairs("environment"))
+    outside = context.environment
+    return {
+        key: outside.get(key, "") if value is None else value
+        for key, value in found.items()
+        if value is not None or key in outside
+    }
+
+
+def read_labels(service: Reader, context: Context) -> dict[str, str]:
+    """Return label_file's labels, then those of `labels`."""
+    found = _from_files(service, "label_file", context)
+    return {key: value or "" for key, value in found.items()} | service.filled("labels")
+
+
+def _from_files(service: Reader, key: str, context: Context) -> dict[str, str | None]:
+    value = service.value(key)
+    if value is None:
+        return {}
+    found: dict[str, str | None] = {}
+    items = service.items(key) if isinstance(value, Items) else [(service.path_of(key), value)]
+    for path, item in items:
+        found.update(_from_file(item, path, service, context))
+    return found
+
+
+def _from_file(item: Value, path: str, service: Reader, context: Context) -> dict[str, str | None]:
+    is_required, read = True, read_dotenv
+    if isinstance(item, Fields):
+        section = Reader(item, path, service.problems)
+        name, is_required = section.text("path"), section.boolean("required", default=True)
+        read = section.choice("format", FORMATS, read_dotenv)
+        section.done()
+    else:
+        name = as_text(item, path, service.problems) or ""
+    if not name:
+        return {}
+    try:
+        return read(context.path(name, item.place).read_text(), name)
+    except (OSError, UnicodeDecodeError) as error:
+        if is_required or not isinstance(error, FileNotFoundError):
+            why = getattr(error, "strerror", "it is not UTF-8")
+            service.problems.add(item.place, path, f"{name}: {why}")
+    except InvalidManifest as error:
+        service.problems.add(item.place, path, error.message)
+    return {}
+
 
 PULL_POLICIES = {
     "always": PULL_POLICY_ALWAYS,

@@ -1,4 +1,9 @@
-"""The deploy section: mode, replicas, resources, restarts, updates, placement."""
+"""The deploy section: mode, replicas, resources, restarts, updates, placement.
+
+What `deploy.resources` says now, in the words of before: `mem_limit`, `cpus`, `pids_limit`.
+
+`platform`: which nodes an image is for, such as linux/arm64.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +18,7 @@ from swarmpy.pb.specs_pb2 import (
     ReplicatedJobMode,
     ReplicatedMode,
     ServiceSpec,
+    TaskSpec,
 )
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
@@ -27,6 +33,48 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
     UpdateConfig,
 )
+
+SYSTEMS = ("linux", "windows")
+SAME = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
+
+
+def read_platform(service: Reader, placement: Placement) -> None:
+    """Keep the tasks to nodes of the service's platform."""
+    text = service.text("platform")
+    system, _, rest = text.partition("/")
+    architecture = rest.partition("/")[0]
+    if text and system not in SYSTEMS:
+        if architecture:
+            service.pass_over({"platform": "no node is one; it is up to the engine's runtime"})
+            return
+        system, architecture = "linux", text
+    if text:
+        placement.platforms.add(os=system, architecture=SAME.get(architecture, architecture))
+
+
+PERIOD_US = 100_000
+
+
+def read_limits(service: Reader, task: TaskSpec) -> None:
+    """Fill in what `deploy` leaves open; record what it says otherwise."""
+    limits, reservations = task.limits, task.reservations
+    _fill(service, "cpus", limits, "nano_cpus", round(service.number("cpus") * 1e9))
+    _fill(service, "mem_limit", limits, "memory_bytes", service.size_bytes("mem_limit"))
+    _fill(service, "pids_limit", limits, "pids", max(0, service.integer("pids_limit", least=-1)))
+    kept = service.size_bytes("mem_reservation")
+    _fill(service, "mem_reservation", reservations, "memory_bytes", kept)
+    period_us = service.integer("cpu_period", PERIOD_US, least=1)
+    quota_us = max(0, service.integer("cpu_quota", least=-1))
+    _fill(service, "cpu_quota", limits, "nano_cpus", round(quota_us * 1e9 / period_us))
+
+
+def _fill(service: Reader, key: str, target: Resources, field: str, value: int) -> None:
+    if not value:
+        return
+    if getattr(target, field) not in {0, value}:
+        service.fault(key, "says another thing than deploy.resources", remedy="keep one")
+    setattr(target, field, value)
+
 
 MODES = {name: name for name in ("replicated", "global", "replicated-job", "global-job")}
 CONDITIONS = {

@@ -10,6 +10,35 @@
       cron: {schedule: "30 3 * * *"}       (cron.py)
 
 It stands under a service.
+
+What Compose has no words for of where tasks run, under a service's `x-swarmpy.placement`.
+
+x-swarmpy:
+  placement:
+    strategy: binpack
+    prefer:
+      - {constraint: node.labels.disk == ssd, weight: 80}
+    tolerations:
+      - {key: dedicated, value: db, effect: no-schedule}
+      - {key: maintenance, operator: exists, effect: no-execute, stay: 10m}
+    affinity:
+      - {service: cache, key: node.labels.zone, weight: 50}
+    anti_affinity:
+      - {labels: {tier: batch}}
+    topology_spread:
+      - {key: node.labels.zone, max_skew: 1, schedule_anyway: true}
+
+`x-swarmpy.stateful`: tasks with lasting names, as many as `deploy.replicas` says.
+
+x-swarmpy:
+  stateful: {parallel: true, partition: 2, first_ordinal: 1}     # or just: stateful: true
+
+What Compose has no words for of how important a service is, under its `x-swarmpy`.
+
+x-swarmpy:
+  priority: 100
+  never_preempts: true
+  disruption: {max_unavailable: 1}    # or {min_available: 80%}
 """
 
 from __future__ import annotations
@@ -17,15 +46,118 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.model.service import AUTOSCALED, resize
+from swarmpy.core.scheduler.constraint import HOSTNAME
+from swarmpy.core.scheduler.score import STRATEGIES
+from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.core.update.strategies import forget_batches
+from swarmpy.core.validation.update import PRIORITY_MAX
 from swarmpy.manifest.compose.service.deploy import JOB_MODES
-from swarmpy.manifest.compose.service.importance import read_importance
-from swarmpy.manifest.compose.service.placement import read_placement
 from swarmpy.manifest.compose.service.pods import ReadContainer, read_pod
-from swarmpy.manifest.compose.service.stateful import read_stateful
 from swarmpy.manifest.reader import EXTENSION, Reader
-from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import AutoscaleConfig, UpdateConfig
+from swarmpy.manifest.scalars import as_boolean
+from swarmpy.manifest.tree import Scalar
+from swarmpy.pb.specs_pb2 import Placement, ServiceSpec, StatefulMode
+from swarmpy.pb.types_pb2 import (
+    PLACEMENT_STRATEGY_UNSPECIFIED,
+    TAINT_EFFECT_UNSPECIFIED,
+    TOLERATION_OPERATOR_EQUAL,
+    TOLERATION_OPERATOR_EXISTS,
+    AutoscaleConfig,
+    TaskAffinity,
+    Toleration,
+    UpdateConfig,
+)
+
+
+def read_importance(extension: Reader, spec: ServiceSpec) -> None:
+    """Fill in who comes first, and how many tasks may be away for the sake of nodes."""
+    if extension.has("priority"):
+        spec.task.priority = extension.integer("priority", least=-PRIORITY_MAX)
+    spec.task.never_preempts = extension.boolean("never_preempts")
+    disruption = extension.section("disruption")
+    if disruption is None:
+        return
+    if disruption.has("max_unavailable") == disruption.has("min_available"):
+        disruption.fault("max_unavailable", "is one of two", "either it or min_available")
+    for field in ("max_unavailable", "min_available"):
+        if disruption.has(field):
+            getattr(spec.disruption, field).CopyFrom(disruption.budget(field))
+    disruption.done()
+
+
+def read_stateful(service: Reader, extension: Reader, spec: ServiceSpec) -> None:
+    """Make a replicated service a stateful one; hostnames begin with its name in the file."""
+    value = extension.value("stateful")
+    if isinstance(value, Scalar):
+        if as_boolean(value.text) is None:
+            extension.fault("stateful", f"found {value.text!r}", "true, false or a mapping")
+        if not as_boolean(value.text):
+            return
+    if not spec.HasField("replicated"):
+        other = (spec.WhichOneof("mode") or "").replace("_", "-")
+        remedy = "remove deploy.mode, or x-swarmpy.stateful"
+        extension.fault("stateful", f"is given, and deploy.mode is {other}", remedy=remedy)
+        return
+    mode = StatefulMode(replicas=spec.replicated.replicas, hostname=service.path.rpartition(".")[2])
+    section = None if isinstance(value, Scalar) else extension.section("stateful")
+    if section is not None:
+        mode.parallel = section.boolean("parallel")
+        mode.partition = section.integer("partition")
+        mode.first_ordinal = section.integer("first_ordinal")
+        section.done()
+    spec.stateful.CopyFrom(mode)
+
+
+OPERATORS = {"equal": TOLERATION_OPERATOR_EQUAL, "exists": TOLERATION_OPERATOR_EXISTS}
+
+
+def read_placement(extension: Reader, placement: Placement, services: Mapping[str, str]) -> None:
+    """Add what the section `placement` asks for. `services`: names of the file -> the swarm's."""
+    section = extension.section("placement")
+    if section is None:
+        return
+    placement.strategy = section.choice("strategy", STRATEGIES, PLACEMENT_STRATEGY_UNSPECIFIED)
+    for item in section.readers("prefer"):
+        placement.preferences.add(constraint=item.text("constraint"), weight=item.integer("weight"))
+    for item in section.readers("tolerations"):
+        placement.tolerations.append(_toleration(item))
+    for item in section.readers("affinity"):
+        placement.affinity.append(_affinity(item, services))
+    for item in section.readers("anti_affinity"):
+        placement.anti_affinity.append(_affinity(item, services))
+    for item in section.readers("topology_spread"):
+        placement.topology_spread.add(
+            topology_key=item.text("key"),
+            max_skew=item.integer("max_skew", 1, least=1),
+            schedule_anyway=item.boolean("schedule_anyway"),
+        )
+    section.done()
+
+
+def _affinity(item: Reader, services: Mapping[str, str]) -> TaskAffinity:
+    name, is_external = item.text("service"), item.boolean("external")
+    if name and not is_external and name not in services:
+        remedy = "write its name in the swarm and external: true, if it is another stack's"
+        item.fault("service", f"{name!r} is not in this file", remedy=remedy)
+    return TaskAffinity(
+        service=name if is_external else services.get(name, ""),
+        labels=item.filled("labels"),
+        topology_key=item.text("key", HOSTNAME),
+        weight=item.integer("weight"),
+    )
+
+
+def _toleration(item: Reader) -> Toleration:
+    found = Toleration(
+        key=item.text("key"),
+        operator=item.choice("operator", OPERATORS, TOLERATION_OPERATOR_EQUAL),
+        value=item.text("value"),
+        effect=item.choice("effect", EFFECTS, TAINT_EFFECT_UNSPECIFIED),
+    )
+    if item.has("stay"):
+        found.stay_s = item.duration_s("stay")
+    return found
+
 
 RESOLVE = {"once": True, "never": False}
 

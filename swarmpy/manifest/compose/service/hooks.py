@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 
 from swarmpy.manifest.compose.merge import merge
-from swarmpy.manifest.compose.service.argv import read_argv
+from swarmpy.manifest.compose.service.container import read_argv
 from swarmpy.manifest.compose.service.pods import ReadContainer
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import Entry, Fields, Scalar

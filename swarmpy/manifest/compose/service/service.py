@@ -7,11 +7,9 @@ from swarmpy.manifest.compose.networks import read_attachments
 from swarmpy.manifest.compose.service.container import Surroundings, read_container
 from swarmpy.manifest.compose.service.cron import cron_section, make_job, read_cron_job
 from swarmpy.manifest.compose.service.dependencies import read_dependencies
-from swarmpy.manifest.compose.service.deploy import read_deploy
+from swarmpy.manifest.compose.service.deploy import read_deploy, read_limits, read_platform
 from swarmpy.manifest.compose.service.extension import read_extension
 from swarmpy.manifest.compose.service.hooks import read_before, read_hooks
-from swarmpy.manifest.compose.service.limits import read_limits
-from swarmpy.manifest.compose.service.platform import read_platform
 from swarmpy.manifest.compose.service.ports import read_ports
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (

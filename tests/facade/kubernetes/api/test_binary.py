@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.apiserver.binary import MAGIC, read_binary
+from swarmpy.kubernetes.apiserver.request import MAGIC, read_binary
 from swarmpy.pb.kubernetes_pb2 import Kubernetes
 
 SENT = Path(__file__).with_name("sent_by_kubectl.txt").read_text().rstrip().split("\n\n")

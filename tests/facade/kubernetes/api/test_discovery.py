@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.apiserver.discovery import answer, versions
-from swarmpy.kubernetes.apiserver.place import place_of
+from swarmpy.kubernetes.apiserver.request import place_of
 
 
 def _of(version: str) -> list[dict[str, Any]]:

@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.kubernetes.apiserver import discovery
-from swarmpy.kubernetes.apiserver.binary import MAGIC
+from swarmpy.kubernetes.apiserver.request import MAGIC
 from swarmpy.kubernetes.apiserver.reviews import REVIEWS
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.pb import control_pb2, dispatcher_pb2, join_pb2, local_pb2

@@ -4,8 +4,8 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Any
 
 from swarmpy.errors import Unavailable
-from swarmpy.kubernetes.apiserver.place import place_of
 from swarmpy.kubernetes.apiserver.reading import REMEMBERED, Listing, Listings
+from swarmpy.kubernetes.apiserver.request import place_of
 from swarmpy.kubernetes.apiserver.watching import Watch
 
 PODS = place_of("/api/v1/namespaces/shop/pods")

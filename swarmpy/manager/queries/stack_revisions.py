@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarmpy.core.container.image_name import images_of
-from swarmpy.core.container.images import common_digests
+from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.stack.history import expired, has_same_manifest, index_of, recall, remember
 from swarmpy.core.stack.outcome import StackState, infer, is_open, judge
 from swarmpy.core.stack.plan import StackPlan

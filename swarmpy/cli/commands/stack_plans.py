@@ -1,0 +1,217 @@
+"""What `swarmpy stack` says of changes before they are made, and how it takes them back.
+
+`plan` and `diff` end with 0 when nothing would change, with 2 when something would, with 1 on an
+error of any kind, so that a script can tell them apart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
+from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
+from swarmpy.cli.flags.stack import (
+    FilesOption,
+    NameArgument,
+    ProfilesOption,
+    ReasonOption,
+    StackArgument,
+    load,
+)
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.changes import show_changes
+from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import word
+from swarmpy.cli.output.table import Columns
+from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.manifest.export.stack import written_stack
+from swarmpy.pb.control_pb2 import DeployStackResponse, TaskForecast
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
+from swarmpy.pb.specs_pb2 import StackSpec
+
+app = typer.Typer()
+"""Its commands are some of those of `swarmpy stack`."""
+
+CHANGES = 2
+"""Exit code of a plan that would change something."""
+
+
+@app.command("plan")
+def plan(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Say what a deployment would change, which tasks it would replace, and where they would run.
+
+    Exit codes: 0 nothing would change, 2 something would, 1 an error.
+    """
+    with _errors_are_1():
+        loaded = load(files, name, profiles)
+        with SyncClient.connect() as client:
+            answer = _plan(client, loaded.spec, resolve_image)
+    differs = show_changes(answer.changes)
+    for one in answer.forecasts:
+        render.say(f"tasks of {one.service}: {_in_words(one)}")
+    if differs:
+        index = answer.index
+        render.say(f"index {index}: stack deploy --check-index {index} makes sure of it")
+    _end(differs=differs)
+
+
+@app.command("diff")
+def diff(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Say how a stack differs from a manifest; without -c, from what it was last deployed as.
+
+    Exit codes: 0 it does not differ, 2 it does, 1 an error.
+    """
+    with _errors_are_1(), SyncClient.connect() as client:
+        if files or not name:
+            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
+        else:
+            answer = client.return_stack(name, _last(client, name).number, dry_run=True)
+    _end(differs=show_changes(answer.changes))
+
+
+def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
+    apply_mode(spec, resolve_image)
+    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
+
+
+_COLUMNS: Columns[StackRevision] = {
+    "REVISION": lambda row: str(row.number),
+    "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
+    "REASON": lambda row: row.reason,
+    "AGE": lambda row: time.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
+    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
+    "MESSAGE": lambda row: row.outcome_message,
+}
+
+
+@app.command("history")
+@with_flags
+def history(stack: StackArgument, flags: ListFlags) -> None:
+    """List a stack's revisions and their outcomes, the oldest first."""
+    with SyncClient.connect() as client:
+        revisions = client.stack_revisions(stack)
+    render.listing(revisions, _COLUMNS, lambda row: str(row.number), flags)
+
+
+@app.command("export")
+def export(
+    stack: StackArgument,
+    revision: Annotated[
+        int, typer.Option(metavar="REVISION", min=0, help="Of its history. Default: the last.")
+    ] = 0,
+) -> None:
+    """Print a stack as a Compose file, as it was deployed; without what its secrets hold."""
+    with SyncClient.connect() as client:
+        rows = {row.number: row for row in client.stack_revisions(stack)}
+        found = rows.get(revision) if revision else _last(client, stack)
+        if found is None:
+            remedy = f"swarmpy stack history {stack}"
+            raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
+        for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
+            held = client.config(row_id).spec
+            config.data = held.data
+            config.entries.update(held.entries)
+    _print(found.spec)
+
+
+@app.command("config")
+def config(
+    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+) -> None:
+    """Print what a manifest means: its files as one, with variables filled in."""
+    _print(load(files, name, profiles).spec)
+
+
+def _print(spec: StackSpec) -> None:
+    text, missing = written_stack(spec)
+    render.say(text.rstrip())
+    for secret in spec.secrets:
+        render.warn(f"put what secret {secret.name} holds into the file that it names")
+    for field in missing:
+        render.warn(f"a Compose file has no words for {field}")
+
+
+@app.command("rollback")
+@with_flags
+def rollback(
+    stack: StackArgument,
+    to: Annotated[
+        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the last good one.")
+    ] = 0,
+    reason: ReasonOption = "",
+    *,
+    flags: WaitFlags,
+) -> None:
+    """Deploy a stack as it once was, configs and secrets included, and wait until it runs."""
+    with SyncClient.connect() as client:
+        number = to or _last_good(client, stack)
+        answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
+        render.say(f"rolling back {stack} to revision {number}")
+        show_changes(answer.changes)
+        wait(client, answer, flags)
+
+
+def _last_good(client: SyncClient, stack: str) -> int:
+    target = client.last_good_revision(stack)
+    if target.outcome == REVISION_OUTCOME_UNKNOWN:
+        render.warn(
+            f"revision {target.number} was deployed by an older version of swarmpy, which did not "
+            "record whether it succeeded"
+        )
+    return target.number
+
+
+def _last(client: SyncClient, stack: str) -> StackRevision:
+    """Return what a stack was deployed as last."""
+    revisions = client.stack_revisions(stack)
+    if not revisions:
+        raise NotFound(
+            f"stack {stack!r} has no revisions",
+            remedy="deploy a manifest: swarmpy stack deploy -c FILE",
+        )
+    return revisions[-1]
+
+
+@contextmanager
+def _errors_are_1() -> Iterator[None]:
+    """End with 1 on every error: others' exit codes say something else here."""
+    try:
+        yield
+    except SwarmPyError as error:
+        render.fail(error.message, error.remedy)
+        raise typer.Exit(1) from error
+
+
+def _in_words(one: TaskForecast) -> str:
+    """Return "2 replaced, 1 started (node1 2, node2 1)", and why others would wait."""
+    counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
+    words = ", ".join(f"{count} {what}" for what, count in counts if count)
+    nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
+    waiting = one.replaced + one.started - sum(one.nodes.values())
+    return (
+        words
+        + (f" ({nodes})" if nodes else "")
+        + (f"; {waiting} wait: {one.reason}" if waiting else "")
+    )
+
+
+def _end(*, differs: bool) -> None:
+    if differs:
+        raise typer.Exit(CHANGES)
+    render.say("nothing would change")
