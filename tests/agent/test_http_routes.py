@@ -8,7 +8,7 @@ from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.pb.dispatcher_pb2 import IngressQuestion, ManagerMessage
 from swarmpy.pb.http_pb2 import HttpMatch
 from tests.agent.bed import Bed, on_one_machine
-from tests.core.test_http_table import route, to, told
+from tests.core.routes.test_http_table import route, to, told
 
 SHOP = route("shop", HttpMatch(hosts=["shop.example"]), backends=[to("web")])
 

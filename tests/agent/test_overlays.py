@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing.fake_neighbours import FakeNeighbours
 from swarmpy.testing.fake_overlay import PUBLIC_KEY, FakeOverlay
 from tests.agent.bed import Bed, on_one_machine, task
-from tests.core.placement_rows import network
+from tests.core.scheduler.placement_rows import network
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
 

@@ -21,7 +21,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_name_server import FakeNameServer
 from swarmpy.testing.fake_runtime import FakeRuntime
-from tests.core.name_world import service, task
+from tests.core.dns.name_world import service, task
 
 GATEWAY, WEB = "10.1.0.254", "10.1.0.200"
 NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24", spec=NetworkSpec(name="shop_front"))}

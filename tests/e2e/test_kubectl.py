@@ -18,7 +18,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm, swarmpy
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
-TUTORIAL = Path(__file__).parents[1] / "manifest" / "kubernetes" / "cases"
+TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 BLUE = "gcr.io/hello/imageview:blue"
 
 

@@ -14,7 +14,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
-TUTORIAL = Path(__file__).parents[1] / "manifest" / "kubernetes" / "cases"
+TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 PAGE = """
 {apiVersion: v1, kind: Pod, metadata: {name: pod, labels: {app: page}},
  spec: {containers: [{name: page, image: "swarmpy/hello:1"}]}}

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 kubernetes: Any = typed_in_parts
 KUBECTL = shutil.which("kubectl") or ""
-TUTORIAL = Path(__file__).parents[1] / "manifest" / "kubernetes" / "cases"
+TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ from swarmpy.pb.http_pb2 import (
     HttpMatch,
     Redirect,
 )
-from tests.core.test_validate_route import HTPASSWD
+from tests.core.validation.test_validate_route import HTPASSWD
 from tests.ingress.backend import ANSWER, Seen, backend, echo, sends
 from tests.ingress.http2 import Http2
 from tests.ingress.papers import certificate, credulous

@@ -21,7 +21,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service_spec, task_spec
 from swarmpy.testing.virtual_loop import run
-from tests.core.test_orchestration import assert_in_order
+from tests.core.orchestrator.test_orchestration import assert_in_order
 from tests.core.toy_world import ToyClock, ToyWorld
 
 

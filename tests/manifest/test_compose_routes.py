@@ -24,7 +24,7 @@ from swarmpy.pb.http_pb2 import (
     RouteTls,
 )
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, HttpAction
-from tests.core.test_validate_route import HTPASSWD
+from tests.core.validation.test_validate_route import HTPASSWD
 from tests.manifest.test_compose import Load, load
 
 __all__ = ["load"]

@@ -17,7 +17,7 @@ from tests.scenarios.stage import Stage
 
 FILES = sorted(Path(__file__).parent.glob("*.txt"))
 UNSEEN_BY_MANAGERS = {"accepted", "preparing", "starting"}
-"""Agents go through these by themselves: tests/core/test_task_step.py."""
+"""Agents go through these by themselves: tests/agent/test_task_step.py."""
 
 
 @pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])

@@ -13,7 +13,7 @@ from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TOLERATION_OPERATOR_EXISTS
 from swarmpy.testing.simulation import Swarm
-from tests.manifest.kubernetes.recorded import CASES
+from tests.kubernetes.decode.recorded import CASES
 from tests.simulation.test_scenarios import in_a_swarm
 
 GOOD = [case for case in CASES if not case.stem.startswith("bad-")]

@@ -1,0 +1,64 @@
+"""A node whose disk is nearly full takes no new tasks, and says so."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from swarmpy.agent.disk_pressure import GIB, disk_pressure
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from tests.core.scheduler.placement_rows import node, task
+from tests.core.scheduler.test_filters import ask
+
+
+@pytest.mark.parametrize(
+    ("free_gib", "total_gib", "before", "words"),
+    [
+        (50, 100, "", ""),
+        (10, 100, "", ""),
+        (9.9, 100, "", "9.9 GiB of 100.0 GiB are free at /d"),
+        (0.9, 5, "", "0.9 GiB of 5.0 GiB are free at /d"),
+        (1, 5, "", ""),
+        (11, 100, "full", "full"),
+        (12, 100, "full", ""),
+        (9, 100, "full", "full"),
+    ],
+    ids=[
+        "half", "a tenth", "less", "less than a GiB", "a GiB", "a little more is not enough",
+        "a fifth more is", "it stays full",
+    ],
+)  # fmt: skip
+def test_pressure(free_gib: float, total_gib: float, before: str, words: str) -> None:
+    assert disk_pressure(int(free_gib * GIB), int(total_gib * GIB), "/d", before) == words
+
+
+@given(st.integers(0, 100 * GIB), st.integers(0, 100 * GIB))
+def test_looking_again_changes_nothing(free: int, more: int) -> None:
+    first = disk_pressure(free, free + more, "/d", "")
+    assert disk_pressure(free, free + more, "/d", first) == first
+
+
+def test_no_node_is_promised_more_disk_than_it_has() -> None:
+    on, waiting, other = node("a"), task("t"), task("o", on="a", state=TASK_STATE_RUNNING)
+    on.description.resources.disk_bytes = 10 * GIB
+    waiting.spec.reservations.disk_bytes = 4 * GIB
+    other.spec.reservations.disk_bytes = 7 * GIB
+    assert ask("disk-reservations", waiting, on)[1:3] == (
+        True,
+        "needs 4 GiB of disk; 10 GiB of 10 GiB are free",
+    )
+    _, passed, said, helps = ask("disk-reservations", waiting, on, other)
+    assert not passed
+    assert said == "needs 4 GiB of disk; 3 GiB of 10 GiB are free"
+    assert helps == "make room for 4 GiB of disk on host-a, or reserve less"
+
+
+def test_no_task_is_placed_where_the_disk_is_full() -> None:
+    on = node("a")
+    assert ask("disk", task("t"), on)[1:3] == (True, "its disk has room")
+    on.status.disk_pressure = "0.5 GiB of 20.0 GiB are free at /d"
+    _, passed, said, helps = ask("disk", task("t"), on)
+    assert not passed
+    assert said == "its disk is full: 0.5 GiB of 20.0 GiB are free at /d"
+    assert "make room on" in helps

@@ -1,0 +1,124 @@
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from swarmpy.core.allocator.addresses import HeldAddresses
+from swarmpy.core.allocator.allocate import Holdings, allocate
+from swarmpy.core.model.actions import AllocateVirtualAddresses
+from swarmpy.core.model.events import Tell
+from swarmpy.core.scheduler.explain import Situation, explain_service
+from swarmpy.pb.objects_pb2 import Network, Service, Task
+from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from tests.core.scheduler.placement_rows import network, service, task
+
+BACK = network("back", subnet="10.5.0.0/24")
+FRONT = network("front", subnet="10.6.0.0/24")
+SMALL = network("small", subnet="10.7.0.0/26")
+
+
+def on(*networks: str, name: str = "web", held: dict[str, str] | None = None) -> Service:
+    row = service(name)
+    for one in networks:
+        row.spec.task.networks.add(network=one)
+    for network_id, address in (held or {}).items():
+        row.virtual_addresses.add(network_id=network_id, address=address)
+    return row
+
+
+def allocated(
+    services: Sequence[Service], networks: Sequence[Network], tasks: Sequence[Task] = ()
+) -> list[AllocateVirtualAddresses | Tell]:
+    holdings = Holdings(
+        services={row.id: row for row in services},
+        networks={row.id: row for row in networks},
+        tasks=tasks,
+        waiting=(),
+        held=HeldAddresses(
+            lambda network_id: [
+                row for row in tasks if any(one.network_id == network_id for one in row.addresses)
+            ]
+        ),
+    )
+    return [
+        action
+        for action in allocate(holdings)
+        if isinstance(action, AllocateVirtualAddresses | Tell)
+    ]
+
+
+def given(actions: Sequence[AllocateVirtualAddresses | Tell]) -> dict[str, dict[str, str]]:
+    return {
+        action.service_id: {one.network_id: one.address for one in action.addresses}
+        for action in actions
+        if isinstance(action, AllocateVirtualAddresses)
+    }
+
+
+def test_a_service_gets_one_address_on_each_of_its_networks() -> None:
+    actions = allocated([on("back", "id-front", "back")], [BACK, FRONT])
+    assert given(actions) == {"web": {"id-back": "10.5.0.1", "id-front": "10.6.0.1"}}
+
+
+def test_what_a_service_has_is_kept() -> None:
+    assert not allocated([on("back", held={"id-back": "10.5.0.9"})], [BACK])
+    more = allocated([on("back", "front", held={"id-back": "10.5.0.9"})], [BACK, FRONT])
+    assert given(more) == {"web": {"id-back": "10.5.0.9", "id-front": "10.6.0.1"}}
+
+
+def test_an_address_on_a_network_that_was_left_is_given_back() -> None:
+    held = {"id-back": "10.5.0.9", "id-front": "10.6.0.9"}
+    assert given(allocated([on("front", held=held)], [BACK, FRONT])) == {
+        "web": {"id-front": "10.6.0.9"}
+    }
+    assert given(allocated([on("back", held=held)], [BACK])) == {"web": {"id-back": "10.5.0.9"}}
+
+
+def test_no_address_is_held_by_two() -> None:
+    t = task("t1", on="n1", state=TASK_STATE_RUNNING)
+    t.addresses.add(network_id="id-back", address="10.5.0.3/24")
+    others = [on("back", name="db", held={"id-back": "10.5.0.2"}), on("back", name="api")]
+    found = given(allocated([on("back"), *others], [BACK], [t]))
+    assert found == {"web": {"id-back": "10.5.0.4"}, "api": {"id-back": "10.5.0.5"}}
+
+
+@pytest.mark.parametrize("mode", ["replicated_job", "global_job"])
+def test_jobs_get_none(mode: str) -> None:
+    job = on("back")
+    getattr(job.spec, mode).SetInParent()
+    assert not allocated([job], [BACK])
+
+
+def test_a_service_whose_name_means_its_tasks_gets_none() -> None:
+    row = on("back", held={"id-back": "10.5.0.9"})
+    row.spec.endpoint.mode = ENDPOINT_MODE_DNS
+    assert given(allocated([row], [BACK])) == {"web": {}}
+
+
+def test_the_machines_own_network_has_none_and_one_without_subnet_waits() -> None:
+    assert not allocated([on("h", "there-is-none")], [network("h", driver="host")])
+
+
+def test_a_network_that_is_full_is_told_once_and_shown_by_why() -> None:
+    crowd = []
+    for n in range(1, 62):
+        t = task(f"t{n}", on="n1", state=TASK_STATE_RUNNING)
+        t.addresses.add(network_id="id-small", address=f"10.7.0.{n}/26")
+        crowd.append(t)
+    row = on("small")
+    write, tell = allocated([row], [SMALL], crowd)
+    assert isinstance(write, AllocateVirtualAddresses)
+    why = "network small has no free address: all 61 that tasks can have in 10.7.0.0/26 are taken"
+    assert (write.addresses, write.error) == ((), why)
+    assert isinstance(tell, Tell)
+    assert (tell.event.object_name, tell.event.reason) == ("web", "NoVirtualAddress")
+
+    row.virtual_address_error = write.error
+    again = allocated([row], [SMALL], crowd)
+    assert [action for action in again if isinstance(action, AllocateVirtualAddresses)] == []
+    shown = explain_service(row, Situation([], [row], [crowd[0]], now_ms=0))
+    assert shown.summary.endswith(f"no virtual address, so its name means its tasks: {why}")
+
+    assert given(allocated([row], [SMALL], crowd[:-1])) == {"web": {"id-small": "10.7.0.61"}}

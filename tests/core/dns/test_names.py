@@ -1,0 +1,314 @@
+"""What each form of a name means, to whom."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from swarmpy.core.dns.answer import answer
+from swarmpy.core.dns.query import address_in, reverse_name
+from swarmpy.core.dns.records import (
+    NO_SUCH_NAME,
+    AddressRecord,
+    Answer,
+    Asker,
+    PointerRecord,
+    ServiceRecord,
+)
+from swarmpy.core.dns.zone import Book
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
+from tests.core.dns.name_world import ALONE, BLOG, BOOK, NETS, SERVICES, SHOP, service, task
+
+BALANCER = service("shop_web", "shop", {"front": 240}, [13])
+"""Called as a service is, and leads to one of its tasks."""
+BALANCER.balancer.ports.add(name="http", port=80, targets={"shop_web-13": 8080})
+NOT_OURS = None
+NOTHING = Answer()
+
+
+def a(*addresses: str) -> Answer:
+    return Answer(tuple(map(AddressRecord, addresses)))
+
+
+WEB_TASKS = a("10.1.0.11", "10.1.0.12", "10.1.0.13")
+DB_TASKS = a("10.1.0.21", "10.1.0.22")
+
+
+@pytest.mark.parametrize(
+    ("asker", "name", "expected"),
+    [
+        pytest.param(SHOP, "web", a("10.1.0.200"), id="a service of the own stack"),
+        pytest.param(BLOG, "web", a("10.1.0.202"), id="the same name in another stack"),
+        pytest.param(BLOG, "web.shop", a("10.1.0.200"), id="with its stack"),
+        pytest.param(BLOG, "shop_web", a("10.1.0.200"), id="its whole name"),
+        pytest.param(ALONE, "lone", a("10.1.0.205"), id="of no stack"),
+        pytest.param(ALONE, "lone.default", a("10.1.0.205"), id="of no stack, in full"),
+        pytest.param(SHOP, "lone", a("10.1.0.205"), id="of no stack, from a stack"),
+        pytest.param(ALONE, "web", a("10.1.0.202", "10.1.0.200"), id="nobody's own: all of them"),
+        pytest.param(SHOP, "WeB.ShOp", a("10.1.0.200"), id="in any case"),
+        pytest.param(SHOP, "tasks.web", WEB_TASKS, id="its tasks"),
+        pytest.param(BLOG, "tasks.web.shop", WEB_TASKS, id="its tasks, with its stack"),
+        pytest.param(BLOG, "tasks.shop_web", WEB_TASKS, id="its tasks, by its whole name"),
+        pytest.param(SHOP, "db", DB_TASKS, id="without an address of its own"),
+        pytest.param(SHOP, "store", a("10.2.0.201"), id="an alias"),
+        pytest.param(BLOG, "site", a("10.1.0.204", "10.1.0.203"), id="an alias that two share"),
+        pytest.param(SHOP, "tasks.store", a("10.2.0.31"), id="tasks by an alias"),
+        pytest.param(SHOP, "db-0", a("10.1.0.21"), id="a task by its name"),
+        pytest.param(SHOP, "shop_db-1", a("10.1.0.22"), id="a task by its whole name"),
+        pytest.param(SHOP, "db-1.db", a("10.1.0.22"), id="a task of a service"),
+        pytest.param(BLOG, "db-1.db.shop", a("10.1.0.22"), id="a task of a stack's service"),
+        pytest.param(SHOP, "10-1-0-12.web", a("10.1.0.12"), id="a task by its address"),
+        pytest.param(BLOG, "web.shop.svc", a("10.1.0.200"), id="as Kubernetes shortens it"),
+        pytest.param(BLOG, "web.shop.svc.cluster.local", a("10.1.0.200"), id="as Kubernetes does"),
+        pytest.param(BLOG, "lone.default.svc.cluster.local", a("10.1.0.205"), id="of none"),
+        pytest.param(BLOG, "db.shop.svc.cluster.local", DB_TASKS, id="headless"),
+        pytest.param(BLOG, "db-0.db.shop.svc.cluster.local", a("10.1.0.21"), id="a pod by name"),
+        pytest.param(BLOG, "10-1-0-11.web.shop.svc.cluster.local", a("10.1.0.11"), id="a pod"),
+        pytest.param(BLOG, "10-1-0-11.shop.pod.cluster.local", a("10.1.0.11"), id="by address"),
+        pytest.param(ALONE, "idle", NOTHING, id="without any ready task"),
+        pytest.param(ALONE, "asleep", a("10.1.0.206"), id="its own address needs no task"),
+        pytest.param(SHOP, "cluster.local", NOTHING, id="the domain itself"),
+        pytest.param(SHOP, "shop.svc.cluster.local", NOTHING, id="a namespace"),
+        pytest.param(SHOP, "nosuch.svc.cluster.local", NO_SUCH_NAME, id="no such namespace"),
+        pytest.param(SHOP, "no.shop.svc.cluster.local", NO_SUCH_NAME, id="no such service"),
+        pytest.param(SHOP, "web.cluster.local", NO_SUCH_NAME, id="no form of Kubernetes"),
+        pytest.param(BLOG, "10-1-0-11.blog.pod.cluster.local", NO_SUCH_NAME, id="another's pod"),
+        pytest.param(SHOP, "web.shop.svc.cluster.local.example", NOT_OURS, id="another domain"),
+        pytest.param(SHOP, "secret", NOT_OURS, id="on a network that the asker is not on"),
+        pytest.param(BLOG, "store", NOT_OURS, id="an alias on such a network"),
+        pytest.param(SHOP, "secret.default.svc.cluster.local", NO_SUCH_NAME, id="the same in full"),
+        pytest.param(SHOP, "example.com", NOT_OURS, id="somebody else's"),
+        pytest.param(SHOP, "tasks.example", NOT_OURS, id="tasks of nothing"),
+        pytest.param(SHOP, "", NOT_OURS, id="the root"),
+        pytest.param(SHOP, ".", NOT_OURS, id="only a dot"),
+        pytest.param(SHOP, "a." * 200, NO_SUCH_NAME, id="too long"),
+    ],
+)  # fmt: skip
+def test_a_name_means(asker: Asker, name: str, expected: Answer | None) -> None:
+    assert answer(BOOK, asker, name, "A") == expected
+
+
+@pytest.mark.parametrize("kind", ["AAAA", "MX", "TXT", "PTR", "SRV"])
+def test_a_name_that_exists_has_no_records_of_other_kinds(kind: str) -> None:
+    assert answer(BOOK, SHOP, "web", kind) == NOTHING
+
+
+def test_of_two_networks_the_asker_s_first_is_taken() -> None:
+    turned = Asker(("back", "front"), "shop")
+    assert answer(BOOK, turned, "tasks.db", "A") == a("10.2.0.21", "10.2.0.22")
+
+
+def test_the_domain_can_be_another() -> None:
+    book = Book(SERVICES, domain="Swarm.Example.")
+    assert answer(book, BLOG, "web.shop.svc.swarm.example", "A") == a("10.1.0.200")
+    assert answer(book, BLOG, "web.shop.svc.cluster.local", "A") is NOT_OURS
+
+
+# --- ports
+
+
+def srv(port: int, *names: str) -> tuple[ServiceRecord, ...]:
+    return tuple(ServiceRecord(port, name) for name in names)
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        pytest.param("_http._tcp.web.shop.svc.cluster.local",
+                     srv(8080, "web.shop.svc.cluster.local"), id="a service's own address"),
+        pytest.param("_stats._udp.web", srv(8125, "web.shop.svc.cluster.local"), id="udp"),
+        pytest.param("_s1ap._sctp.web", srv(36412, "web.shop.svc.cluster.local"), id="sctp"),
+        pytest.param("_8080._tcp.web", srv(8080, "web.shop.svc.cluster.local"), id="by its number"),
+        pytest.param("_http._tcp.db", srv(8080, "db-0.db.shop.svc.cluster.local",
+                                          "db-1.db.shop.svc.cluster.local"), id="headless"),
+        pytest.param("_http._udp.web", None, id="the other protocol"),
+        pytest.param("_nosuch._tcp.web", None, id="no such port"),
+        pytest.param("_http._tcp.no.shop.svc.cluster.local", None, id="no such service"),
+    ],
+)  # fmt: skip
+def test_ports_have_names(name: str, expected: tuple[ServiceRecord, ...] | None) -> None:
+    said = answer(BOOK, SHOP, name, "SRV")
+    assert said == NO_SUCH_NAME if expected is None else said is not None
+    assert said is not None
+    assert said.records == (expected or ())
+
+
+def test_a_port_comes_with_the_addresses_of_its_hosts() -> None:
+    said = answer(BOOK, SHOP, "_http._tcp.db", "SRV")
+    assert said is not None
+    for name, record in said.further:
+        assert answer(BOOK, SHOP, name, "A") == Answer((record,))
+    assert [name for name, _ in said.further] == [
+        record.name for record in said.records if isinstance(record, ServiceRecord)
+    ]
+
+
+# --- addresses
+
+
+@pytest.mark.parametrize(
+    ("asker", "address", "expected"),
+    [
+        (SHOP, "10.1.0.200", "web.shop.svc.cluster.local"),
+        (SHOP, "10.1.0.12", "10-1-0-12.web.shop.svc.cluster.local"),
+        (SHOP, "10.2.0.22", "db-1.db.shop.svc.cluster.local"),
+        (ALONE, "10.1.0.51", "10-1-0-51.lone.default.svc.cluster.local"),
+    ],
+    ids=["a service", "a task", "a task with a name", "of no stack"],
+)
+def test_an_address_is_called(asker: Asker, address: str, expected: str) -> None:
+    said = answer(BOOK, asker, reverse_name(address), "PTR")
+    assert said == Answer((PointerRecord(expected),))
+
+
+@pytest.mark.parametrize(
+    ("asker", "name", "expected"),
+    [
+        pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NO_SUCH_NAME, id="nobody's, on our network"),
+        pytest.param(SHOP, "61.0.3.10.in-addr.arpa", NOT_OURS, id="on a network out of reach"),
+        pytest.param(SHOP, "1.1.1.1.in-addr.arpa", NOT_OURS, id="of the world"),
+        pytest.param(SHOP, "1.10.in-addr.arpa", NOT_OURS, id="half an address"),
+        pytest.param(SHOP, "300.0.1.10.in-addr.arpa", NOT_OURS, id="no address"),
+        pytest.param(SHOP, "b.a.ip6.arpa", NOT_OURS, id="half an IPv6 address"),
+    ],
+)
+def test_these_addresses_have_no_name_here(
+    asker: Asker, name: str, expected: Answer | None
+) -> None:
+    assert answer(BOOK, asker, name, "PTR") == expected
+
+
+@given(st.ip_addresses())
+def test_every_address_can_be_asked_for(address: object) -> None:
+    assert address_in(reverse_name(str(address))) == str(address)
+
+
+# --- who asks
+
+
+def test_a_task_of_the_node_asks_from_its_address() -> None:
+    book = Book(SERVICES, [task(90), task(91, service_id="id-lone")])
+    assert book.asker("front", "10.1.0.90") == Asker(("front",), "shop")
+    assert book.asker("front", "10.1.0.91") == Asker(("front",))
+
+
+def test_a_task_of_another_node_on_the_same_engine_asks_too() -> None:
+    assert BOOK.asker("front", "10.1.0.21") == Asker(("front", "back"), "shop")
+
+
+def test_whoever_else_is_on_the_network_sees_it_alone() -> None:
+    assert BOOK.asker("front", "10.1.0.77") == Asker(("front",))
+
+
+def test_nobody_asks_from_outside() -> None:
+    assert BOOK.asker("front", "192.168.7.7") is None
+    assert BOOK.asker("unknown", "10.1.0.77") is None
+
+
+def test_a_task_that_has_ended_asks_no_more() -> None:
+    ended = task(90)
+    ended.status.CopyFrom(TaskStatus(state=TASK_STATE_FAILED))
+    assert Book(SERVICES, [ended]).asker("front", "10.1.0.90") == Asker(("front",))
+
+
+# --- always
+
+NAMES = st.sampled_from(["web", "db", "api", "db-0", "tasks"])
+STACKS = st.sampled_from(["", "shop", "blog", "web"])
+NETWORKS = st.sets(st.sampled_from(sorted(NETS)), max_size=3)
+
+
+@st.composite
+def swarms(draw: st.DrawFn) -> list[ServiceEndpoints]:
+    numbers = iter(range(1, 250))
+    made = {}
+    for _ in range(draw(st.integers(0, 6))):
+        stack, short = draw(STACKS), draw(NAMES)
+        name = f"{stack}_{short}" if stack else short
+        networks = {key: next(numbers) if draw(st.booleans()) else 0 for key in draw(NETWORKS)}
+        tasks = [next(numbers) for _ in range(draw(st.integers(0, 3)))]
+        stateful = draw(st.booleans())
+        aliases = draw(st.lists(NAMES, max_size=2))
+        made[name] = service(name, stack, networks, tasks, aliases=aliases, stateful=stateful)
+    return list(made.values())
+
+
+ASKERS = st.builds(Asker, NETWORKS.map(tuple), STACKS)
+ASKED = st.one_of(
+    NAMES,
+    st.builds("{}.{}".format, NAMES, st.one_of(NAMES, STACKS)),
+    st.builds("tasks.{}".format, NAMES),
+    st.builds("{}.{}.svc.cluster.local".format, NAMES, STACKS),
+    st.text(alphabet="abwetdks.-_0", max_size=30),
+)
+
+
+def _addresses(said: Answer | None) -> list[str]:
+    records = said.records if said else ()
+    return [record.address for record in records if isinstance(record, AddressRecord)]
+
+
+@given(swarms(), ASKERS, ASKED)
+def test_nobody_is_told_of_a_network_that_it_is_not_on(
+    services: list[ServiceEndpoints], asker: Asker, name: str
+) -> None:
+    for address in _addresses(answer(Book(services), asker, name, "A")):
+        assert any(address.startswith(NETS[key]) for key in asker.networks)
+
+
+@given(swarms(), ASKERS, ASKED)
+def test_case_means_nothing(services: list[ServiceEndpoints], asker: Asker, name: str) -> None:
+    book = Book(services)
+    assert answer(book, asker, name.upper(), "A") == answer(book, asker, name, "A")
+
+
+@given(swarms(), ASKERS, ASKED)
+def test_what_an_address_is_called_leads_back_to_it(
+    services: list[ServiceEndpoints], asker: Asker, name: str
+) -> None:
+    book = Book(services)
+    for address in _addresses(answer(book, asker, name, "A")):
+        called = answer(book, asker, reverse_name(address), "PTR")
+        assert called is not None
+        [pointer] = called.records
+        assert isinstance(pointer, PointerRecord)
+        assert address in _addresses(answer(book, asker, pointer.name, "A"))
+
+
+def test_a_load_balancer_is_meant_before_the_service_that_is_called_so() -> None:
+    book = Book([*SERVICES, BALANCER])
+    for name in ("web", "web.shop", "shop_web", "web.shop.svc.cluster.local"):
+        assert answer(book, SHOP, name, "A") == a("10.1.0.240")
+    assert answer(book, SHOP, "tasks.web", "A") == a("10.1.0.13")
+    assert book.asker("front", "10.1.0.13") == Asker(("front",), "shop")
+
+
+@pytest.mark.parametrize(("own", "expected"), [("10.1.0.240", 80), ("", 8080)])
+def test_a_port_of_a_load_balancer_is_that_of_its_address_or_else_of_its_tasks(
+    own: str, expected: int
+) -> None:
+    balancer = ServiceEndpoints()
+    balancer.CopyFrom(BALANCER)
+    balancer.networks[0].virtual_address = own
+    found = answer(Book([balancer]), SHOP, "_http._tcp.web", "SRV")
+    assert found is not None
+    assert [one.port for one in found.records if isinstance(one, ServiceRecord)] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("stands_for", "expected"),
+    [
+        ("db.example.com", Answer(instead="db.example.com")),
+        ("web.shop.svc.cluster.local.", a("10.1.0.200")),
+        ("alias.shop", Answer(instead="alias.shop")),
+    ],
+    ids=["of-the-world", "of-the-swarm", "itself"],
+)
+def test_a_name_may_stand_for_another_one(stands_for: str, expected: Answer) -> None:
+    alias = service("shop_alias", "shop", {"front": 0})
+    alias.balancer.SetInParent()
+    alias.external_name = stands_for
+    assert answer(Book([*SERVICES, alias]), SHOP, "alias", "A") == expected

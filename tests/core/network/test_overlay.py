@@ -1,0 +1,174 @@
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from ipaddress import IPv4Network
+
+import pytest
+
+from swarmpy.agent.network.locations import Whereabouts, addresses_told, found_at_start
+from swarmpy.core.network.gossip_endpoints import MESH
+from swarmpy.core.network.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
+from swarmpy.pb.gossip_pb2 import (
+    GOSSIP_HEALTH_HEALTHY,
+    GOSSIP_HEALTH_STARTING,
+    GOSSIP_STATE_ALIVE,
+    GOSSIP_STATE_DEAD,
+    GOSSIP_STATE_LEFT,
+    GOSSIP_STATE_SUSPECT,
+    GossipEndpoint,
+    GossipState,
+)
+from swarmpy.pb.objects_pb2 import Network
+from swarmpy.pb.types_pb2 import (
+    TASK_STATE_ASSIGNED,
+    TASK_STATE_FAILED,
+    TASK_STATE_RUNNING,
+    TaskState,
+)
+from tests.core.scheduler.placement_rows import network, task
+
+NET = "id-net"
+
+
+def allocated(
+    driver: str = "overlay", subnet: str = "10.128.0.0/24", number: int = 4097
+) -> Network:
+    row = network("net", subnet=subnet, driver=driver)
+    row.vxlan_id = number
+    return row
+
+
+def at(address: str, owner: str, node: str = "192.0.2.2", net: str = NET) -> GossipEndpoint:
+    return GossipEndpoint(
+        network_id=net,
+        task_id=f"t{address}",
+        owner_id=owner,
+        address=address,
+        vxlan_address=node,
+    )
+
+
+def test_a_gateway_is_the_last_address_but_one() -> None:
+    assert gateway_of("10.128.0.0/24") == "10.128.0.254"
+    assert gateway_of("10.0.0.0/29") == "10.0.0.6"
+
+
+def test_a_mac_address_follows_from_the_address() -> None:
+    assert mac_of("10.128.0.17") == "02:42:0a:80:00:11"
+
+
+@pytest.mark.parametrize(
+    ("row", "made"),
+    [
+        (allocated(), True),
+        (allocated(driver=""), True),
+        (allocated(driver="bridge"), False),
+        (allocated(number=0), False),
+        (allocated(subnet=""), False),
+    ],
+    ids=["overlay", "default", "bridge", "no-number", "no-subnet"],
+)
+def test_what_a_node_makes_of_a_network(row: Network, made: bool) -> None:
+    peers, keys = {"10.128.0.9": "192.0.2.9"}, {"192.0.2.9": b"nine", "192.0.2.8": b"eight"}
+    wanted = OverlayNetwork(
+        NET, 4097, "10.128.0.254/24", 0, peers, is_encrypted=True, keys={"192.0.2.9": b"nine"}
+    )
+    assert overlay_of(row, peers, keys, {}) == (wanted if made else None)
+    row.spec.encrypted = False
+    unencrypted = replace(wanted, is_encrypted=False, keys={})
+    assert overlay_of(row, peers, keys, {}) == (unencrypted if made else None)
+
+
+def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:
+    endpoints = [
+        at("10.128.0.1", "n2"),
+        at("10.128.0.2", "me"),
+        at("10.128.0.4", "n3", node=""),
+        at("10.9.9.9", "n2"),
+        at("nonsense", "n2"),
+        at("10.128.0.5", "", node="192.0.2.5"),
+    ]
+    peers = [peer_of(one.address, one, IPv4Network("10.128.0.0/24"), "me") for one in endpoints]
+    assert peers == ["192.0.2.2", None, None, None, None, "192.0.2.5"]
+
+
+def after(*pictures: Sequence[GossipEndpoint], dead: Sequence[str] = ()) -> Whereabouts:
+    known = Whereabouts()
+    for heard in pictures:
+        known.find(one for one in heard if not one.owner_id)
+        known.hear({(one.network_id, one.task_id): one for one in heard if one.owner_id}, dead)
+    return known
+
+
+def believed(known: Whereabouts) -> list[GossipEndpoint]:
+    return [one for there in known.networks.values() for one in there.values()]
+
+
+KNOWN = at("10.128.0.1", "n2")
+THERE = OverlayNetwork(NET, 4097, "10.128.0.254/24", 0, {"10.128.0.1": "192.0.2.2"})
+FOUND = next(iter(found_at_start(THERE)))
+
+
+@pytest.mark.parametrize(
+    ("before", "heard", "states", "expected"),
+    [
+        ([], [KNOWN], {"n2": GOSSIP_STATE_ALIVE}, [KNOWN]),
+        ([KNOWN], [], {"n2": GOSSIP_STATE_ALIVE}, []),
+        ([KNOWN], [], {"n2": GOSSIP_STATE_SUSPECT}, []),
+        ([KNOWN], [], {"n2": GOSSIP_STATE_DEAD}, [KNOWN]),
+        ([KNOWN], [], {"n2": GOSSIP_STATE_LEFT}, []),
+        ([KNOWN], [], {}, []),
+        ([FOUND], [], {"n2": GOSSIP_STATE_ALIVE}, [FOUND]),
+        ([FOUND], [KNOWN], {"n2": GOSSIP_STATE_ALIVE}, [KNOWN]),
+        ([], [at("10.0.0.1", "n2", net=MESH)], {"n2": GOSSIP_STATE_ALIVE}, []),
+    ],
+    ids=[
+        "told", "told-no-more", "suspect", "dead", "left", "removed", "found", "found-told", "mesh",
+    ],
+)  # fmt: skip
+def test_what_is_believed(
+    before: Sequence[GossipEndpoint],
+    heard: Sequence[GossipEndpoint],
+    states: Mapping[str, GossipState.ValueType],
+    expected: Sequence[GossipEndpoint],
+) -> None:
+    dead = [node_id for node_id, state in states.items() if state == GOSSIP_STATE_DEAD]
+    assert believed(after(before, heard, dead=dead)) == expected
+
+
+def test_an_address_that_somebody_else_has_now_is_not_where_it_was() -> None:
+    moved = at("10.128.0.1", "n3")
+    moved.task_id = "another"
+    for between in ([], [KNOWN, moved]):
+        assert believed(after([KNOWN], between, [moved], dead=["n2"])) == [moved]
+        assert believed(after([KNOWN], between, [moved], [], dead=["n2"])) == []
+    assert believed(after([KNOWN], [KNOWN, moved], [KNOWN])) == [KNOWN]
+
+
+def test_of_two_nodes_that_had_one_address_the_living_one_s_key_counts() -> None:
+    dead, living = at("10.128.0.1", "n2"), at("10.128.0.2", "n3")
+    dead.tunnel_key, living.tunnel_key = b"old", b"new"
+    assert after([dead], [living], dead=["n2"]).keys == {"192.0.2.2": b"new"}
+
+
+@pytest.mark.parametrize(
+    ("state", "health"),
+    [
+        (TASK_STATE_ASSIGNED, GOSSIP_HEALTH_STARTING),
+        (TASK_STATE_RUNNING, GOSSIP_HEALTH_HEALTHY),
+        (TASK_STATE_FAILED, None),
+    ],
+    ids=["assigned", "running", "failed"],
+)
+def test_addresses_are_told_from_the_assignment_until_the_end(
+    state: TaskState.ValueType, health: int | None
+) -> None:
+    row = task("t", state=state)
+    row.name = "db-0"
+    row.addresses.add(network_id=NET, address="10.128.0.1/24")
+    told = addresses_told(row, "192.0.2.1")
+    assert [(one.network_id, one.address, one.vxlan_address, one.health) for one in told] == (
+        [] if health is None else [(NET, "10.128.0.1", "192.0.2.1", health)]
+    )
+    assert {one.name for one in told} <= {"db-0"}

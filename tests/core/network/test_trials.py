@@ -1,0 +1,150 @@
+"""What a node tries of its own: a table of networks, services and ports -> questions."""
+
+from __future__ import annotations
+
+import pytest
+
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.network.connectivity import (
+    ANY_PORT,
+    CALLS_MAX,
+    NAMES,
+    NETWORKS_MAX,
+    PUBLISHED,
+    VIRTUAL,
+    End,
+    Traffic,
+    Trial,
+    trials_of,
+)
+from swarmpy.core.network.routing import Endpoint, Listener
+from swarmpy.pb.dispatcher_pb2 import BalancerOptions, Guard, VirtualPort
+from swarmpy.pb.objects_pb2 import Network, Task
+from swarmpy.pb.specs_pb2 import NetworkSpec
+from swarmpy.pb.types_pb2 import PROTOCOL_UDP, TASK_STATE_RUNNING, TASK_STATE_STARTING
+from tests.core.dns import name_world
+from tests.core.dns.name_world import BOOK, service
+
+NETWORKS = {
+    key: Network(id=key, subnet=f"{prefix}0/24", spec=NetworkSpec(name=f"shop_{key}"))
+    for key, prefix in name_world.NETS.items()
+}
+BEHIND = (Endpoint("10.0.0.2", 32768, "shop_web-11"),)
+
+
+def task(number: int, network: str = "front", *, runs: bool = True) -> Task:
+    made = name_world.task(number, network=network)
+    made.status.state = TASK_STATE_RUNNING if runs else TASK_STATE_STARTING
+    return made
+
+
+def tried(traffic: Traffic, purpose: str) -> list[Trial]:
+    return [one for one in trials_of(traffic)[0] if one.purpose == purpose]
+
+
+def test_each_network_with_a_task_is_asked_for_a_name_by_that_task() -> None:
+    tasks = [task(77), task(78), task(79, "far"), task(80, "back", runs=False)]
+    far, front = tried(Traffic(BOOK, tasks, NETWORKS), NAMES)
+    assert front == Trial(
+        NAMES,
+        "10.1.0.254",
+        53,
+        End("t77", "10.1.0.77"),
+        "shop_front",
+        "asleep.default.svc.cluster.local",
+        frozenset({"10.1.0.206"}),
+    )
+    assert (far.name, *far.means) == ("secret.default.svc.cluster.local", "10.3.0.207")
+
+
+def test_where_no_service_has_an_address_the_swarm_s_own_domain_is_asked_for() -> None:
+    [trial] = tried(Traffic(Book(), [task(77)], NETWORKS), NAMES)
+    assert (trial.name, trial.means) == ("cluster.local", frozenset())
+
+
+def test_names_that_are_known_not_to_be_answered_are_not_asked_for() -> None:
+    assert not tried(Traffic(BOOK, [task(77)], NETWORKS, unnamed={"front"}), NAMES)
+
+
+def test_services_with_ready_tasks_are_called_at_their_own_addresses() -> None:
+    called = tried(Traffic(BOOK, [task(77)], NETWORKS), VIRTUAL)
+    assert {one.about: (one.host, one.port) for one in called} == {
+        "shop_web": ("10.1.0.200", 8080),
+        "blog_web": ("10.1.0.202", ANY_PORT),
+        "blog_green": ("10.1.0.203", ANY_PORT),
+        "blog_blue": ("10.1.0.204", ANY_PORT),
+        "lone": ("10.1.0.205", ANY_PORT),
+    }
+
+
+@pytest.mark.parametrize(
+    ("ports", "called"),
+    [
+        pytest.param([VirtualPort(port=80, targets={"t": 8080})], [80], id="where it answers"),
+        pytest.param([VirtualPort(port=80)], [], id="nobody is behind it"),
+        pytest.param(
+            [VirtualPort(port=53, protocol=PROTOCOL_UDP, targets={"t": 53})], [], id="datagrams"
+        ),
+    ],
+)
+def test_a_load_balancer_is_called_where_it_answers(
+    ports: list[VirtualPort], called: list[int]
+) -> None:
+    door = service("door", "", {"front": 210}, [11])
+    door.balancer.CopyFrom(BalancerOptions(ports=ports))
+    assert [
+        one.port for one in tried(Traffic(Book([door]), [task(77)], NETWORKS), VIRTUAL)
+    ] == called
+
+
+def test_whom_a_policy_shuts_is_not_called_nor_does_he_call() -> None:
+    guard = Guard(addresses=["10.1.0.77"], limits_egress=True)
+    limited = Traffic(
+        BOOK,
+        [task(77), task(78)],
+        NETWORKS,
+        guards=[guard],
+        limited_ids=["id-shop_web"],
+        published={Listener("tcp", 8080): BEHIND},
+    )
+    called = tried(limited, VIRTUAL)
+    assert "shop_web" not in {one.about for one in called}
+    assert {one.end for one in called} == {End("t78", "10.1.0.78")}
+    assert not tried(limited, PUBLISHED)
+    alone = Traffic(BOOK, [task(77)], NETWORKS, guards=[guard])
+    assert tried(alone, NAMES), "a policy is about other containers, not about the node"
+    assert not tried(alone, VIRTUAL)
+
+
+def test_tasks_that_are_called_before_they_are_ready_need_not_answer() -> None:
+    early = service("early", "", {"front": 210}, [11])
+    early.balancer.unready = True
+    assert not tried(Traffic(Book([early]), [task(77)], NETWORKS), VIRTUAL)
+
+
+def test_published_ports_are_called_that_lead_to_tasks() -> None:
+    published = {
+        Listener("tcp", 8080): BEHIND,
+        Listener("tcp", 8081): (),
+        Listener("tcp", 8082, "10.0.0.9"): BEHIND,
+        Listener("udp", 53): BEHIND,
+    }
+    traffic = Traffic(published=published, host="10.0.0.1")
+    assert trials_of(traffic) == ([Trial(PUBLISHED, "10.0.0.1", 8080)], [])
+
+
+def test_of_much_some_is_tried_and_the_rest_is_counted() -> None:
+    many = range(NETWORKS_MAX + 2)
+    networks = {
+        f"n{number}": Network(id=f"n{number}", subnet=f"10.{number}.0.0/24") for number in many
+    }
+    tasks = []
+    for number in many:
+        one = Task(id=f"t{number}")
+        one.status.state = TASK_STATE_RUNNING
+        one.addresses.add(network_id=f"n{number}", address=f"10.{number}.0.7/24")
+        tasks.append(one)
+    published = {Listener("tcp", 8000 + number): BEHIND for number in range(CALLS_MAX + 3)}
+    trials, left_out = trials_of(Traffic(Book(), tasks, networks, published=published))
+    assert len(trials) == NETWORKS_MAX + CALLS_MAX
+    assert left_out == ["2 more networks", "3 more published ports"]

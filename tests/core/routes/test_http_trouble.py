@@ -1,0 +1,46 @@
+"""What is wrong with a route is said in a sentence."""
+
+from __future__ import annotations
+
+from swarmpy.core.routes.status import asked_of, ports_of, troubles
+from swarmpy.pb.http_pb2 import HttpMatch
+from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
+from swarmpy.pb.specs_pb2 import BalancedPort, LoadBalancerSpec
+from tests.core.routes.test_http_table import route, to
+from tests.core.scheduler.placement_rows import host, mesh, routed, service
+
+SERVICES: dict[str, Service | LoadBalancer] = {
+    "web": service("web", mesh(8080, target=80), routed(81)),
+    "on-hosts": service("on-hosts", host(80)),
+    "old": LoadBalancer(spec=LoadBalancerSpec(name="old", ports=[BalancedPort(port=90)])),
+}
+
+
+def wrong(one: Route, *others: Route) -> list[str]:
+    rivals = [other for other in (one, *others) if asked_of(other) & asked_of(one)]
+    return troubles(
+        one, rivals, lambda name: ports_of(SERVICES[name]) if name in SERVICES else None
+    )
+
+
+def test_a_route_leads_to_ports_that_every_node_reaches() -> None:
+    good = [to("web"), to("web", port=81), to("old", port=90)]
+    assert wrong(route("r", backends=good)) == []
+    assert wrong(route("r")) == ["leads to no service: every answer is 503"]
+    bad = [to("nobody"), to("on-hosts"), to("web", port=8080)]
+    said = wrong(route("r", backends=bad))
+    assert said[0] == "leads to nobody, which does not exist"
+    assert [one.partition(",")[0] for one in said[1:]] == [
+        "leads to port 80 of on-hosts",
+        "leads to port 8080 of web",
+    ]
+
+
+def test_of_two_routes_for_the_same_requests_the_older_wins_and_the_other_says_so() -> None:
+    asked = HttpMatch(hosts=["a.example", "b.example"], path="/x")
+    web = [to("web")]
+    old = route("old", asked, age=2, backends=web)
+    new = route("new", HttpMatch(hosts=["A.example"], path="/x"), backends=web)
+    assert wrong(old, new) == []
+    assert wrong(new, old) == ["gets no requests for a.example/x: route old does"]
+    assert wrong(route("new", HttpMatch(hosts=["a.example"]), backends=web), old) == []

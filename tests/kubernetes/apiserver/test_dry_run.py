@@ -1,0 +1,207 @@
+"""No dry run changes the store. The routes are discovered, so a new one is covered or fails."""
+
+from __future__ import annotations
+
+import pytest
+from google.protobuf.message_factory import GetMessageClass
+
+from swarmpy.kubernetes.apiserver import discovery
+from swarmpy.kubernetes.apiserver.request import MAGIC
+from swarmpy.kubernetes.apiserver.reviews import REVIEWS
+from swarmpy.kubernetes.encode.kinds import KINDS
+from swarmpy.pb import control_pb2, dispatcher_pb2, join_pb2, local_pb2
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
+from swarmpy.testing import builders
+from tests.kubernetes.apiserver.simulated import JSON, MERGE_PATCH, PROTOBUF, manifests, with_api
+
+METHODS = {
+    "create": "POST",
+    "update": "PUT",
+    "patch": "PATCH",
+    "delete": "DELETE",
+    "deletecollection": "DELETE",
+}
+STREAMING = {"pods/attach", "pods/exec", "pods/portforward"}
+"""WebSocket routes. They reject dry runs, which test_options.py checks."""
+LABELS = {"metadata": {"labels": {"changed": "yes"}}}
+REFUSED = {
+    ("replicationcontrollers", "update"), ("replicationcontrollers", "patch"),
+    ("secrets", "patch"), ("persistentvolumes", "patch"),
+    ("namespaces", "deletecollection"), ("clusterroles", "deletecollection"),
+    ("persistentvolumes", "delete"), ("persistentvolumes", "deletecollection"),
+    ("nodes", "create"), ("nodes", "delete"), ("nodes", "deletecollection"),
+    ("persistentvolumeclaims", "deletecollection"),
+}  # fmt: skip
+"""Routes that fail for these objects with or without a dry run."""
+NOT_STORED = {("persistentvolumes", "create"), ("persistentvolumes", "update")}
+"""A PersistentVolume only takes effect together with a claim."""
+
+
+def mutating_routes():
+    """Yield (root path, resource, verb) for all that discovery advertises."""
+    for version in dict.fromkeys(kind.api_version for kind in KINDS):
+        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        for resource in discovery.answer(root)["resources"]:
+            name = resource["name"]
+            is_current = any(
+                kind.plural == name.partition("/")[0] and kind.api_version == version
+                for kind in KINDS
+            )
+            if is_current and name not in STREAMING:
+                for verb in resource["verbs"]:
+                    if verb not in {"get", "list", "watch"}:
+                        yield root, name, verb
+
+
+ROUTES = list(mutating_routes())
+
+
+def field(number, data):
+    """Encode a length-delimited protobuf field, independently of kubernetes.proto."""
+    assert len(data) < 128
+    return bytes([number << 3 | 2, len(data)]) + data
+
+
+def protobuf(kind, raw):
+    return MAGIC + field(1, field(1, b"v1") + field(2, kind.encode())) + field(2, raw)
+
+
+def dry_runs(part, verb, body, content_type):
+    """Yield (query, body, content type) for every place in which a client can ask for one."""
+    options, encoded = {"dryRun": ["All"]}, field(5, b"All")
+    yield "dryRun=All", body, content_type
+    if part == "eviction":
+        yield "", {**body, "deleteOptions": options}, JSON
+        yield "", protobuf("Eviction", field(2, encoded)), PROTOBUF
+    if METHODS[verb] == "DELETE":
+        yield "", options, JSON
+        yield "", protobuf("DeleteOptions", encoded), PROTOBUF
+        yield "dryRun=All", {"propagationPolicy": "Background", "dryRun": []}, JSON
+
+
+async def requests_for(api, root, resource, verb):  # noqa: C901  one case for each verb
+    """Return (URL, body, content type) of requests that change something; the first is typical."""
+    plural, _, part = resource.partition("/")
+    kind = next(one for one in KINDS if one.plural == plural)
+    collection = f"{root}{'/namespaces/shop' if kind.has_namespace else ''}/{plural}"
+    manifest = manifests("old").get(kind.name)
+    if manifest is None or kind.name == "PersistentVolume":
+        name = (await api("GET", collection)).body["items"][0]["metadata"]["name"]
+    else:
+        name = manifest["metadata"]["name"]
+    url = f"{collection}/{name}/{part}".rstrip("/")
+    if manifest is None:
+        manifest = (await api("GET", url)).body
+    change = {"spec": {"replicas": 2}} if part == "scale" else LABELS
+    if kind.name in {"HorizontalPodAutoscaler", "PodDisruptionBudget"}:
+        key = "maxReplicas" if "maxReplicas" in manifest["spec"] else "maxUnavailable"
+        change = {"spec": {**manifest["spec"], key: 5}}
+    changed = change if part else manifest | change
+    changed = changed | {"metadata": {**changed.get("metadata", {}), "name": name}}
+    match part, verb:
+        case "", "create":
+            new = manifests("new").get(kind.name, manifest)
+            if kind.name == "HorizontalPodAutoscaler":
+                new["spec"]["scaleTargetRef"]["name"] = "target"
+            return [(collection, new, JSON)]
+        case "eviction", "create":
+            return [(url, {"kind": "Eviction", "metadata": {"name": name}}, JSON)]
+        case "" | "scale", "update":
+            return [(url, changed, JSON)]
+        case "" | "scale", "patch":
+            [(key, value)] = change.items()
+            operation = {"op": "add", "path": f"/{key}", "value": changed[key] | value}
+            return [
+                (url, change, MERGE_PATCH),
+                (url, change, "application/strategic-merge-patch+json"),
+                (url, [operation], "application/json-patch+json"),
+                (url, changed, "application/apply-patch+yaml"),
+            ]
+        case "", "delete":
+            return [(url, None, JSON)]
+        case "", "deletecollection":
+            return [(collection, None, JSON)]
+    pytest.fail(f"add a request for {verb} {resource} to this test")
+
+
+@pytest.mark.parametrize(
+    ("root", "resource", "verb"), ROUTES, ids=[" ".join(r[1:]) for r in ROUTES]
+)
+def test_a_rest_dry_run_changes_nothing(root, resource, verb):
+    async def scenario(api):
+        requests = await requests_for(api, root, resource, verb)
+        before, replies = api.state(), []
+        for url, *payload in requests:
+            for query, *dry in dry_runs(resource.partition("/")[2], verb, *payload):
+                replies.append(await api(METHODS[verb], f"{url}?{query}", *dry))
+                assert api.state() == before, (query, dry)
+        await api.swarm.run_for(2)
+        assert api.state() == before
+
+        # Without the option the same request has the same status, and it does change the store.
+        real = await api(METHODS[verb], *requests[0])
+        same_request = replies[: len(replies) // len(requests)]
+        assert {one.code for one in same_request} == {real.code}, (real, same_request)
+        is_refused = (resource, verb) in REFUSED
+        assert (real.code >= 400) == is_refused, real
+        assert (api.state() == before) == (is_refused or (resource, verb) in NOT_STORED)
+
+    with_api(scenario)
+
+
+def test_every_mutating_handler_is_walked():
+    walked = {(METHODS[verb], resource.partition("/")[2]) for _, resource, verb in ROUTES}
+
+    async def scenario(api):
+        assert {route for route in api.api.handlers if route[0] != "GET"} == walked
+        before = api.state()
+        for review in REVIEWS:
+            assert (await api("POST", f"/apis/{review.version}/{review.plural}", {})).code == 201
+        assert api.state() == before
+
+    with_api(scenario)
+
+
+# --- gRPC
+
+STACK = StackSpec(name="other", services=[builders.service_spec("other_web")])
+RPC_REQUESTS = {
+    "ApplyObjects": {"stacks": [STACK]},
+    "DeleteObjects": {"objects": [control_pb2.ObjectName(kind="stack", name="shop")]},
+    "DeployStack": {"spec": STACK},
+    "Rebalance": {},
+}
+RPCS = [
+    method
+    for module in (control_pb2, dispatcher_pb2, join_pb2, local_pb2)
+    for service in module.DESCRIPTOR.services_by_name.values()
+    for method in service.methods
+    if "dry_run" in method.input_type.fields_by_name
+]
+
+
+@pytest.mark.parametrize("method", RPCS, ids=lambda method: method.name)
+def test_a_grpc_dry_run_changes_nothing(method):
+    async def scenario(api):
+        await _unbalance(api)
+        call = getattr(api.swarm.client(), method.name)
+        request = GetMessageClass(method.input_type)(**RPC_REQUESTS[method.name], dry_run=True)
+        before = api.state()
+        await call(request, timeout=15)
+        await api.swarm.run_for(2)
+        assert api.state() == before
+        request.dry_run = False
+        await call(request, timeout=15)
+        assert api.state() != before
+
+    with_api(scenario)
+
+
+async def _unbalance(api):
+    """Put all tasks of a service on one node, so that Rebalance has something to move."""
+    await api.client.update_node("w1", availability=AVAILABILITY_PAUSE)
+    await api.client.scale("shop_target", 6)
+    await api.swarm.run_for(15)
+    await api.client.update_node("w1", availability=AVAILABILITY_ACTIVE)
+    await api.swarm.run_for(15)

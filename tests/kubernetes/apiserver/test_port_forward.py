@@ -1,0 +1,95 @@
+"""A tunnel of kubectl's, with a port of this machine for that of a pod."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any, cast
+
+import pytest
+
+from swarmpy.errors import NotFound
+from swarmpy.kubernetes.apiserver.port_forward import TUNNEL, forward
+from swarmpy.kubernetes.apiserver.spdy import Spdy
+from swarmpy.kubernetes.pod_ports import Ends, PodPorts
+from tests.kubernetes.apiserver.test_spdy import Kubectl
+
+
+class FakeSocket:
+    def __init__(self) -> None:
+        self.scope = {"subprotocols": [TUNNEL]}
+        self.arriving: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self.frames: asyncio.Queue[tuple[int, bytes, bool]] = asyncio.Queue()
+
+    async def accept(self, protocol: str) -> None:
+        assert protocol == TUNNEL
+
+    async def receive(self) -> dict[str, Any]:
+        data = await self.arriving.get()
+        return {
+            "type": "websocket.disconnect" if data is None else "websocket.receive",
+            "bytes": data,
+        }
+
+    async def send_bytes(self, data: bytes) -> None:
+        if not data.startswith(b"\x80"):  # not what only says that a stream is open
+            [frame] = Spdy().read(data)
+            self.frames.put_nowait((frame.stream, frame.data, frame.ends))
+
+
+class OnePort(PodPorts):
+    def __init__(self, port: int) -> None:
+        self._port = port
+
+    async def connect(self, port: int) -> Ends:
+        if port != 80:
+            raise NotFound("there is only port 80")
+        return await asyncio.open_connection("127.0.0.1", self._port)
+
+
+@pytest.fixture
+async def socket() -> AsyncIterator[FakeSocket]:
+    async def shout(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write((await reader.read()).upper())
+        writer.close()
+
+    server = await asyncio.start_server(shout, "127.0.0.1", 0)
+    socket = FakeSocket()
+    ports = OnePort(server.sockets[0].getsockname()[1])
+    serving = asyncio.create_task(forward(ports, cast("Any", socket)))
+    yield socket
+    socket.arriving.put_nowait(None)
+    await serving
+    server.close()
+
+
+async def _shouts(socket: FakeSocket, kubectl: Kubectl, first: int) -> None:
+    """Open a connection, say something, and hear it come back."""
+    number = str(first)
+    for data in (
+        kubectl.open(first, streamtype="error", port="80", requestid=number),
+        kubectl.open(first + 2, streamtype="data", port="80", requestid=number),
+        Spdy.write(first + 2, b"hello"),
+        Spdy.write(first + 2, b"", ends=True),
+    ):
+        socket.arriving.put_nowait(data)
+    assert [await socket.frames.get() for _ in range(3)] == [
+        (first + 2, b"HELLO", False),
+        (first, b"", True),
+        (first + 2, b"", True),
+    ]
+
+
+async def test_what_is_sent_arrives_and_comes_back(socket: FakeSocket) -> None:
+    kubectl = Kubectl()
+    for first in (1, 5):
+        await _shouts(socket, kubectl, first)
+
+
+async def test_a_port_that_is_not_there_is_told_and_others_go_on(socket: FakeSocket) -> None:
+    kubectl = Kubectl()
+    socket.arriving.put_nowait(kubectl.open(1, streamtype="error", port="81", requestid="0"))
+    socket.arriving.put_nowait(kubectl.open(3, streamtype="data", port="81", requestid="0"))
+    assert await socket.frames.get() == (1, b"there is only port 80", True)
+    assert await socket.frames.get() == (3, b"", True)
+    await _shouts(socket, kubectl, 5)

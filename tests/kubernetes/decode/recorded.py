@@ -1,0 +1,35 @@
+"""What manifests of Kubernetes come to, as text: beside each of `cases` is what it gave last.
+
+python -m tests.kubernetes.decode.recorded      write them anew, then read the difference
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import yaml
+from google.protobuf.json_format import MessageToDict
+
+from swarmpy.errors import SwarmPyError
+from swarmpy.kubernetes.decode.load import load_objects
+
+CASES = sorted(
+    path for path in (Path(__file__).parent / "cases").iterdir() if path.suffix != ".txt"
+)
+
+
+def outcome(path: Path) -> str:
+    """Return the warnings and the request that a manifest comes to, or its faults."""
+    try:
+        loaded = load_objects([(path.name, path.read_text())])
+    except SwarmPyError as error:
+        return f"{type(error).__name__}\n{error.message}\n"
+    said = [f"warning: {warning}\n" for warning in loaded.warnings]
+    objects = [f"{one.kind}/{one.name}\n" for one in loaded.asked.objects]
+    fields = MessageToDict(loaded.asked.request(), preserving_proto_field_name=True)
+    return "".join([*said, *objects, yaml.safe_dump(fields, width=100, allow_unicode=True)])
+
+
+if __name__ == "__main__":
+    for case in CASES:
+        case.with_suffix(".txt").write_text(outcome(case))

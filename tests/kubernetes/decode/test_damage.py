@@ -1,0 +1,51 @@
+"""Whatever is wrong with a manifest, it is read or refused, and nothing breaks."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+from collections.abc import Iterator
+from typing import Any
+
+import yaml
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.decode.load import load_objects
+from tests.kubernetes.decode.recorded import CASES
+
+WHOLE = ("around", "deployment", "node-agent", "pod", "traffic", "workloads")
+OBJECTS = [
+    item for case in CASES if case.stem in WHOLE for item in yaml.safe_load_all(case.read_text())
+]
+ODD = st.one_of(
+    st.none(),
+    st.booleans(),
+    st.integers(),
+    st.floats(),
+    st.text(max_size=8),
+    st.sampled_from([[], {}, [[]], [{"name": "a"}], {"a": {"b": 1}}, "{{x", "1e999", "-5%"]),
+)
+
+
+def places(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
+    """Yield the path of everything below `value`."""
+    if not isinstance(value, (dict, list)):
+        return
+    for key, one in value.items() if isinstance(value, dict) else enumerate(value):
+        yield (*path, key)
+        yield from places(one, (*path, key))
+
+
+@settings(max_examples=300)
+@given(st.data())
+def test_a_damaged_manifest_is_read_or_refused(data: st.DataObject) -> None:
+    item = copy.deepcopy(data.draw(st.sampled_from(OBJECTS)))
+    *above, last = data.draw(st.sampled_from(list(places(item))))
+    holder = item
+    for key in above:
+        holder = holder[key]
+    holder[last] = data.draw(ODD)
+    with contextlib.suppress(InvalidInput):
+        load_objects([("odd.yaml", yaml.safe_dump(item))]).asked.request()

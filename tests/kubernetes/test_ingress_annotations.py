@@ -1,0 +1,58 @@
+"""An Ingress that is printed asks for all that its routes do, or cannot be applied."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from swarmpy.client.picture import Picture
+from swarmpy.client.streams import Changes
+from swarmpy.errors import InvalidManifest
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.encode.cluster import Swarm
+from swarmpy.kubernetes.encode.ingress import ingresses
+from swarmpy.pb.http_pb2 import RouteSpec
+from swarmpy.pb.objects_pb2 import Route, Stack
+
+CASES = Path(__file__).parent / "decode" / "cases"
+
+
+def routes_of(text: str, *, with_passwords: bool = False) -> list[RouteSpec]:
+    asked = load_objects([("it", text)]).asked
+    [stack] = asked.request().stacks if with_passwords else asked.stacks.values()
+    return sorted(stack.routes, key=lambda route: route.name)
+
+
+def printed(routes: list[RouteSpec]) -> str:
+    rows = [Route(id=str(number), spec=spec, stack_id="s") for number, spec in enumerate(routes)]
+    picture = Picture()
+    picture.take(Changes(1, True, (Stack(id="s", name="default"), *rows), ()))
+    return "\n---\n".join(json.dumps(one) for one in ingresses(Swarm(picture)))
+
+
+def test_all_that_a_manifest_says_is_said_again() -> None:
+    routes = routes_of((CASES / "traffic.yaml").read_text())
+    assert routes_of(printed(routes)) == routes
+
+
+def test_what_no_ingress_says_is_not_lost_by_applying_it() -> None:
+    routes = routes_of((CASES / "traffic.yaml").read_text(), with_passwords=True)
+    with pytest.raises(InvalidManifest, match="basic_auth, which an Ingress cannot say"):
+        routes_of(printed(routes))
+
+
+def test_an_ingress_goes_without_the_secret_of_its_passwords_and_does_not_come_without() -> None:
+    start = "nginx.ingress.kubernetes.io/auth"
+    annotations = {f"{start}-type": "basic", f"{start}-secret": "users"}
+    ingress = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": {"name": "web", "annotations": annotations},
+        "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}},
+    }
+    asked = load_objects([("it", json.dumps(ingress))]).asked
+    assert [part.name for one in asked.objects for part in one.parts] == ["default_web"]
+    with pytest.raises(InvalidManifest, match="no Secret 'users' with the key 'auth'"):
+        asked.request()
