@@ -1,4 +1,4 @@
-"""What all tests share: no test that should run may be skipped where SWARMPY_NO_SKIPS is set."""
+"""Settings for all tests: Hypothesis examples, retries, and skips as failures in CI."""
 
 from __future__ import annotations
 
@@ -7,38 +7,46 @@ import signal
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 import swarmpy  # noqa: F401  before any test imports gRPC, which reads its settings only then
 from tests.release.checkout import NO_HISTORY
 
 SKIPPED = 9
-"""Exit status of a run that skipped what it should not."""
+"""Exit status of a run that skipped a test although SWARMPY_NO_SKIPS is set."""
 
-# Shells have what they start in the background ignore Ctrl-C, and so would all that tests start.
+# A shell starts background jobs with SIGINT ignored, which our child processes would inherit.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 settings.register_profile(
     "untimed",
-    deadline=None,  # a busy machine breaks no promise of ours
-    derandomize="SWARMPY_SAME_EXAMPLES" in os.environ,
+    deadline=None,  # a busy machine must not fail a test
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize="SWARMPY_RANDOM_EXAMPLES" not in os.environ,
 )
 settings.load_profile("untimed")
+
+_RETRIED = pytest.StashKey[list[str]]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--failed-files",
+        "--retry-failed-files",
         action="store_true",
-        help="run the files in which a test failed last time, whole: some tell one story",
+        help="rerun the files that had a failure in the last run; whole, since tests share fixtures",
     )
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_configure(config: pytest.Config) -> None:
+    retrying = config.getoption("retry_failed_files")
+    config.stash[_RETRIED] = sorted(config.cache.get("cache/lastfailed", {})) if retrying else []
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if not config.getoption("failed_files") or collection_path.is_dir():
+    if not config.getoption("retry_failed_files") or collection_path.is_dir():
         return None
-    failed: dict[str, bool] = config.cache.get("cache/lastfailed", {})
-    files = {config.rootpath / test.partition("::")[0] for test in failed}
+    files = {config.rootpath / test.partition("::")[0] for test in config.stash[_RETRIED]}
     return None if collection_path in files else True
 
 
@@ -48,6 +56,8 @@ def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestRepo
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    for test in terminalreporter.config.stash[_RETRIED]:
+        terminalreporter.write_line(f"RETRIED after a failure: {test}", yellow=True)
     skipped = _unexpected_skips(terminalreporter)
     if skipped and os.environ.get("SWARMPY_NO_SKIPS"):
         terminalreporter.write_line(

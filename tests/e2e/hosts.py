@@ -111,7 +111,8 @@ class Host:
         (self.root / "run-docker").mkdir(parents=True)
         self._mounts.touch()
         run("unshare", f"--mount={self._mounts}", "--propagation", "private", "sh", "-c",
-            f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker")  # fmt: skip
+            f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker"
+            " && mount -t tmpfs tmpfs /run/netns")  # fmt: skip
 
     def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
         """Start this host's dockerd and wait until it answers."""
@@ -245,9 +246,6 @@ def down() -> None:
     for number in numbers:
         Host(number).remove()
     run("ip", "netns", "del", FABRIC, check=False)
-    for tunnel in Path("/run/netns").glob("swarmpy-*"):
-        if tunnel.stat().st_dev == tunnel.parent.stat().st_dev:  # a file: its host is gone
-            tunnel.unlink()
     mounted = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     for path in sorted((path for path in mounted if path.startswith(f"{ROOT}/")), reverse=True):
         run("umount", "-l", path, check=False)

@@ -1,7 +1,8 @@
-"""The house's rules that a machine can check."""
+"""Project conventions that can be checked automatically."""
 
 from __future__ import annotations
 
+import ast
 import re
 import subprocess
 from pathlib import Path
@@ -10,9 +11,18 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = sorted(path.parent for path in (ROOT / "swarmpy").glob("*/__init__.py"))
-OWN = sorted(
+SOURCES = sorted(
     path for path in (ROOT / "swarmpy").rglob("*.py") if path.parent != ROOT / "swarmpy" / "pb"
 )
+PAGES = [
+    *ROOT.glob("*.md"),
+    *(
+        page
+        for top in ("bench", "compose-examples", "docs", "proto", "swarmpy", "tests")
+        for page in (ROOT / top).rglob("*.md")
+    ),
+]
+DOCS_PAGE = re.compile(r"(?<![/\w])docs/[\w/-]+\.md")
 BANNED = re.compile(r"pickle\.\w|import pickle|yaml\.load\(|shell=True|(?<![.\w])eval\(|os\.system")
 
 
@@ -20,33 +30,43 @@ def named(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
-@pytest.mark.parametrize("package", PACKAGES, ids=named)
-def test_every_package_says_what_it_is_for(package: Path) -> None:
-    assert package.name == "pb" or (package / "README.md").exists()
+def anchors(page: Path) -> set[str]:
+    """Return the anchors that GitHub generates for the headings of a Markdown page."""
+    headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("path", OWN, ids=named)
-def test_every_module_starts_with_a_docstring(path: Path) -> None:
-    lines = path.read_text().splitlines()
-    assert lines == [] or lines[0].startswith(('"""', 'r"""', "#!"))
+def test_every_package_has_a_readme() -> None:
+    assert [named(path) for path in PACKAGES if not (path / "README.md").exists()] == ["swarmpy/pb"]
 
 
-@pytest.mark.parametrize("path", OWN, ids=named)
-def test_nothing_runs_what_strangers_wrote(path: Path) -> None:
-    assert not BANNED.search(path.read_text())
+def test_every_module_has_a_docstring() -> None:
+    assert [
+        named(path) for path in SOURCES if not ast.get_docstring(ast.parse(path.read_text()))
+    ] == []
 
 
-def test_every_link_in_the_docs_leads_somewhere() -> None:
+def test_no_module_deserializes_or_runs_untrusted_code() -> None:
+    assert [named(path) for path in SOURCES if BANNED.search(path.read_text())] == []
+
+
+def test_links_in_the_docs_resolve() -> None:
     broken = []
-    for page in [*ROOT.glob("*.md"), *ROOT.glob("*/**/*.md")]:
-        if any(part.startswith(".") for part in page.relative_to(ROOT).parts):
-            continue
-        targets = re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", page.read_text())
-        broken += [f"{named(page)}: {to}" for to in targets if not (page.parent / to).exists()]
+    for page in PAGES:
+        for path, anchor in re.findall(r"\]\(([^)#:\s]*)(?:#([^)]*))?\)", page.read_text()):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                broken.append(f"{named(page)}: {path}#{anchor}")
     assert broken == []
 
 
-def test_scripts_can_be_run_and_say_what_they_are_for() -> None:
+def test_pages_that_the_source_mentions_exist() -> None:
+    mentioned = {page for path in SOURCES for page in DOCS_PAGE.findall(path.read_text())}
+    assert mentioned
+    assert [page for page in mentioned if not (ROOT / page).exists()] == []
+
+
+def test_scripts_are_executable_and_start_with_a_description() -> None:
     for script in sorted((ROOT / "scripts").iterdir()):
         if script.is_file():
             lines = script.read_text().splitlines()
@@ -61,7 +81,7 @@ def test_scripts_are_valid_shell() -> None:
             subprocess.run(["bash", "-n", str(script)], check=True)
 
 
-def test_what_people_count_on_has_tests_that_are_there() -> None:
+def test_tests_named_in_the_readme_exist() -> None:
     tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     named = re.findall(r"`(test_\w+)`", (ROOT / "tests" / "README.md").read_text())
     assert len(named) > 40
