@@ -1,5 +1,6 @@
-"""The `swarmpy` program. Start reading at main.py."""
+"""The `swarmpy` command-line interface. The entry point is in main.py."""
 
 import gc
 
-gc.set_threshold(100_000)  # a command loads modules and ends: there is little garbage to look for
+# Commands are short-lived and create little garbage, so run the cyclic GC less often.
+gc.set_threshold(100_000)

@@ -1,8 +1,6 @@
-"""A group of commands that imports a command's module when somebody asks for it.
+"""Typer app factories, and a command group that imports each command's module on demand.
 
-So `--help` and a mistyped command cost no more than reading the names.
-
-Makes the typer app of a noun, all in one manner.
+Lazy imports keep `--help` and mistyped commands fast.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from typer.core import TyperGroup
 
 
 def noun(about: str) -> typer.Typer:
-    """Return an app whose commands are this noun's verbs."""
+    """Return a Typer app for a command that has subcommands."""
     app = typer.Typer(
         help=about,
         no_args_is_help=True,
@@ -36,7 +34,7 @@ def noun(about: str) -> typer.Typer:
 
 
 def verb() -> typer.Typer:
-    """Return an app that is one command."""
+    """Return a Typer app for a single command."""
     return typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
 
 
@@ -44,27 +42,30 @@ COMMAND_PACKAGES = ("swarmpy.cli.commands", "swarmpy.cli.local", "swarmpy.cli")
 
 
 class LazyGroup(TyperGroup):
-    """Knows the names of all its commands, and imports a module for one."""
+    """A command group that lists its commands by name and imports only the one that is run."""
 
     packages: ClassVar[tuple[str, ...]] = COMMAND_PACKAGES
     about: ClassVar[Mapping[str, str]]
-    """Name -> what it is for. Its module has that name, "-" as "_", and a typer app in `app`."""
+    """Command name -> one-line help.
+
+    The command's module has the same name, with "_" for "-", and defines a Typer app `app`.
+    """
 
     elsewhere: ClassVar[Mapping[str, str]] = {}
-    """What other programs call a command -> what does it here."""
+    """Another tool's name for a command -> the equivalent swarmpy command."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Find the command; of one that is not there, say which one is meant."""
+        """Resolve the command, or fail with a suggestion if it does not exist."""
         asked = args[0]
         if self.get_command(ctx, asked) is None and not asked.startswith("-"):
             if there := self.elsewhere.get(asked):
-                ctx.fail(f"No such command {asked!r}. Here it is: {there}")
+                ctx.fail(f"No such command {asked!r}. Use: {there}")
             if near := get_close_matches(asked, self.known(), n=1):
                 ctx.fail(f"No such command {asked!r}. Did you mean {near[0]}?")
         return super().resolve_command(ctx, args)
 
     def known(self) -> list[str]:
-        """Return every name that is understood."""
+        """Return every accepted command name."""
         return list(self.about)
 
     def list_commands(self, ctx: Any) -> list[str]:
@@ -82,7 +83,7 @@ class LazyGroup(TyperGroup):
 
 
 def load(packages: tuple[str, ...], name: str) -> Any:
-    """Import a command's module; return the command."""
+    """Import the command's module from the first package that has it, and return the command."""
     candidates = (f"{package}.{name.replace('-', '_')}" for package in packages)
     module = importlib.import_module(next(filter(find_spec, candidates)))
     command = typer.main.get_command(module.app)

@@ -1,4 +1,4 @@
-"""The `swarmpy` program: finds the command, and turns every error into one clear message."""
+"""Entry point of the `swarmpy` CLI: dispatches to a command and turns errors into exit codes."""
 
 from __future__ import annotations
 
@@ -15,55 +15,55 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
 COMMANDS = {
-    "init": "Start a swarm on this machine.",
-    "join": "Add this machine to a swarm.",
-    "start": "Start this machine's node and wait until it is ready; change its address.",
-    "rejoin": "Restore this machine's node after its certificate has expired.",
-    "leave": "Take this machine out of its swarm.",
-    "unlock": "Open this machine's locked node.",
-    "unlock-key": "Show the key that opens locked managers, or make a new one.",
-    "backup": "Write the whole swarm to an encrypted file.",
-    "restore": "Make a swarm again out of a backup.",
-    "cluster": "The swarm itself: inspect, autolock, gossip's pace.",
-    "dev": "Run a whole swarm on this machine, to try things.",
-    "token": "The right to join: create, list, revoke.",
-    "credential": "Credentials of accounts: list, revoke.",
-    "node": "Machines: list, inspect, label, drain, promote.",
-    "stack": "Stacks: deploy a manifest, list, remove.",
-    "service": "Services: create, scale, update, roll back, logs.",
-    "cronjob": "Cron jobs: create, list, run now, suspend, resume.",
-    "task": "Tasks: inspect, logs, run a command inside.",
-    "config": "Configs: files that services may read.",
-    "secret": "Secrets: files that only their services may read.",
-    "registry": "Registries: how nodes log in to them.",
-    "network": "Networks that services attach to; the links between nodes.",
-    "balancer": "Load balancers: one name for all tasks with certain labels.",
-    "ingress": "Routes of HTTP requests: list, explain a URL, watch.",
-    "volume": "Volumes: data that outlives tasks; where it is.",
-    "rebalance": "Move tasks to where they had better run.",
-    "why": "Say why a service or task is where it is, or nowhere.",
-    "events": "Show what happened.",
-    "audit": "Search the audit log: who changed what, and what was denied.",
-    "ui": "Show the swarm in a browser.",
-    "doctor": "Check this machine, and say how to mend it.",
-    "swarm": "init, join, join-token and others again, where Docker has them.",
-    "kubectl": "The verbs below, with the manners of kubectl: for an alias.",
-    "version": "Print the version.",
+    "init": "Initialize a swarm.",
+    "join": "Join a swarm as a worker or manager.",
+    "start": "Start the local node, optionally at a new address.",
+    "rejoin": "Restore the local node after its certificate has expired.",
+    "leave": "Leave the swarm.",
+    "unlock": "Unlock the local node.",
+    "unlock-key": "Display or rotate the unlock key.",
+    "backup": "Back up the swarm to an encrypted file.",
+    "restore": "Restore a swarm from a backup.",
+    "cluster": "Manage swarm settings.",
+    "dev": "Run a development swarm on this host.",
+    "token": "Manage join tokens.",
+    "credential": "Manage account credentials.",
+    "node": "Manage nodes.",
+    "stack": "Manage stacks.",
+    "service": "Manage services.",
+    "cronjob": "Manage cron jobs.",
+    "task": "Inspect tasks, fetch their logs and run commands in them.",
+    "config": "Manage configs.",
+    "secret": "Manage secrets.",
+    "registry": "Manage registry credentials.",
+    "network": "Manage networks and check connectivity between nodes.",
+    "balancer": "Manage load balancers.",
+    "ingress": "Inspect HTTP routes and configure ACME.",
+    "volume": "Manage volumes.",
+    "rebalance": "Redistribute tasks across nodes.",
+    "why": "Explain the scheduling of a service or task.",
+    "events": "List events.",
+    "audit": "Search the audit log.",
+    "ui": "Open the web dashboard.",
+    "doctor": "Check this host for problems and suggest fixes.",
+    "swarm": "Manage the swarm with the command names of docker swarm.",
+    "kubectl": "Run a kubectl-compatible command.",
+    "version": "Show the version.",
 }
 
 
 SLIPS = frozenset({"kubctl", "kubect1"})
-"""How documents that people copy from spell kubectl."""
+"""Misspellings of kubectl that occur in documents that users copy commands from."""
 
 SHORT = {"net": "network"}
-"""Less to type."""
+"""Short name -> command."""
 
 
 DOCKERS = {
     "join-token": "swarmpy swarm join-token worker|manager",
     "info": "swarmpy node ls, swarmpy cluster inspect, swarmpy doctor",
     "ps": "swarmpy task ls",
-    "inspect": "swarmpy service inspect, or inspect of another noun",
+    "inspect": "swarmpy service inspect, swarmpy node inspect, swarmpy task inspect, ...",
     "stats": "swarmpy top pods -A",
     "login": "swarmpy registry login",
     "compose": "swarmpy stack deploy",
@@ -71,11 +71,11 @@ DOCKERS = {
     "job": "swarmpy service create --mode replicated-job",
     "lock": "swarmpy cluster update --autolock",
 }
-"""What Docker and others call a command -> what does it here."""
+"""A command of Docker or another tool -> the equivalent swarmpy command."""
 
 
 class Nouns(LazyGroup):
-    """The top of the command tree. kubectl's verbs are understood here, too."""
+    """The root command group. It also accepts the kubectl commands."""
 
     about = COMMANDS
     elsewhere = DOCKERS
@@ -85,7 +85,7 @@ class Nouns(LazyGroup):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name in SLIPS:
-            typer.echo(f"{cmd_name} is read as kubectl", err=True)
+            typer.echo(f"interpreting {cmd_name} as kubectl", err=True)
             return super().get_command(ctx, "kubectl")
         if cmd_name in VERBS and cmd_name not in COMMANDS:
             return load(Verbs.packages, cmd_name)
@@ -93,11 +93,11 @@ class Nouns(LazyGroup):
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         super().format_commands(ctx, formatter)
-        with formatter.section("As kubectl does"):
+        with formatter.section("kubectl commands"):
             formatter.write_dl([(name, VERBS[name]) for name in VERBS if name not in COMMANDS])
 
     def invoke(self, ctx: Any) -> Any:
-        """Run the command; an error becomes a message and its exit code, never a traceback."""
+        """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
         try:
             with call_warnings.handled_by(_warn):
                 return super().invoke(ctx)
@@ -136,18 +136,20 @@ def top(
     version: Annotated[
         bool,
         typer.Option(
-            "--version", callback=_say_version, is_eager=True, help="Print the version and exit."
+            "--version", callback=_say_version, is_eager=True, help="Show the version and exit."
         ),
     ] = False,
 ) -> None:
-    """Run containers on many hosts as if they were one.
+    """Orchestrate containers across a swarm of hosts.
 
-    SWARMPY_HOST names the swarm (unix:///path or host:port), SWARMPY_IDENTITY the file
-    with a certificate for it. Exit codes: 0 done, 1 error, 2 usage, 3 cannot be placed,
-    4 unhealthy or rolled back, 5 timeout, 6 conflict.
+    Set SWARMPY_HOST to the swarm's address (unix:///path or host:port) and, for a remote swarm,
+    SWARMPY_IDENTITY to a client identity file.
+
+    Exit codes: 0 success, 1 error, 2 usage error, 3 unschedulable, 4 unhealthy or rolled back, 5
+    timeout, 6 conflict.
     """
 
 
 def main() -> None:
-    """Run the program."""
+    """Run the CLI."""
     app()

@@ -1,4 +1,4 @@
-"""Accounts: who is no node, and may do what the roles bound to him allow."""
+"""Client methods for accounts (identities other than nodes), RBAC checks and the audit log."""
 
 from __future__ import annotations
 
@@ -22,15 +22,17 @@ if TYPE_CHECKING:
 
 
 class AccountCalls(Calls):
-    """An account is named by its id, its name, or as Kubernetes does:
+    """An account is referenced by ID, by name, or by its Kubernetes user name,
     "system:serviceaccount:NAMESPACE:NAME".
     """
 
     async def certify_account(self, account: str, *, ttl_s: float = 0) -> NodeIdentity:
-        """Return an identity that `Client.connect` takes; 0 is an hour. Its key is made here.
+        """Issue an identity for use with `Client.connect`. A `ttl_s` of 0 means one hour.
+
+        The private key is generated locally.
 
         Raises:
-            NotFound: there is no such account.
+            NotFound: the account does not exist.
         """
         from swarmpy.security.certificates import new_key_and_csr  # noqa: PLC0415  slow to load
         from swarmpy.security.node_identity import NodeIdentity  # noqa: PLC0415
@@ -43,11 +45,11 @@ class AccountCalls(Calls):
     async def check_access(
         self, question: AccessQuestion | None = None, *, account: str = "", enforce: bool = False
     ) -> CheckAccessResponse:
-        """Return whether the caller, or `account`, may do something, and its user name.
+        """Return whether the caller, or `account`, may perform an action, and its user name.
 
         Raises:
-            PermissionDenied: the caller may not impersonate `account`; or, with `enforce`, the
-                answer is no. The managers audit both.
+            PermissionDenied: the caller may not impersonate `account`, or `enforce` is set and
+                access is denied. The managers audit both.
         """
         request = CheckAccessRequest(account=account, question=question, enforce=enforce)
         response = await self._connection.read(lambda c: c.CheckAccess, request)
@@ -68,7 +70,7 @@ class AccountCalls(Calls):
         return list(response.rules.rules)
 
     async def require_impersonation(self, user: str) -> None:
-        """Check that the managers answer this context's calls as `user`.
+        """Check that the managers run this context's calls as `user`.
 
         Raises:
             PermissionDenied: the caller may not impersonate the user.

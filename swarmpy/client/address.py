@@ -1,4 +1,4 @@
-"""Where the swarm is: the local daemon's socket, or managers by host and port."""
+"""Parses the swarm's address: the local daemon's socket, or managers by host and port."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ from swarmpy.errors import InvalidInput
 from swarmpy.rpc.address import join_address, split_address
 
 SYSTEM_SOCKET = Path("/run/swarmpy/swarmpy.sock")
-"""Where root's daemon listens."""
+"""Socket of a daemon that runs as root."""
 API_PORT = 2378
-"""Managers' port for clients, when an address names none."""
+"""Default port of a manager address."""
 UNIX = "unix://"
 ADDRESSES_LIMIT = 16
 
 
 @dataclass(frozen=True, slots=True)
 class LocalSocket:
-    """The daemon of this machine; the socket's file mode says who may ask it."""
+    """The local daemon. The socket's file mode controls access."""
 
     path: Path
 
     @property
     def target(self) -> str:
-        """The address as gRPC spells it."""
+        """The address in gRPC syntax."""
         return f"unix:{self.path}"
 
 
 @dataclass(frozen=True, slots=True)
 class Managers:
-    """Managers elsewhere, asked in turn; they want a certificate."""
+    """Remote managers, which are tried in order and require a client certificate."""
 
     targets: tuple[str, ...]
 
@@ -46,7 +46,7 @@ def default_socket(environment: Mapping[str, str], *, root: bool) -> Path:
 
 
 def resolve(address: str | None) -> LocalSocket | Managers:
-    """Return what `address` names; None asks SWARMPY_HOST, and without it the local socket.
+    """Parse `address`. None means SWARMPY_HOST, or the local socket if that is unset.
 
     Raises:
         InvalidInput: it is neither `unix:///path` nor `host[:port][,host[:port]...]`.
@@ -61,7 +61,7 @@ def resolve(address: str | None) -> LocalSocket | Managers:
         return LocalSocket(path)
     targets = tuple(_target(part.strip(), text) for part in text.split(","))
     if len(targets) > ADDRESSES_LIMIT:
-        raise InvalidInput(f"{len(targets)} addresses are more than {ADDRESSES_LIMIT}")
+        raise InvalidInput(f"{len(targets)} addresses given; the limit is {ADDRESSES_LIMIT}")
     return Managers(targets)
 
 
@@ -80,6 +80,6 @@ def _target(part: str, whole: str) -> str:
 
 def _refused(text: str) -> InvalidInput:
     return InvalidInput(
-        f"{text!r} is not the address of a swarm",
-        remedy=f"write {UNIX}{SYSTEM_SOCKET} or manager.example:{API_PORT}",
+        f"invalid swarm address {text!r}",
+        remedy=f"use an address such as {UNIX}{SYSTEM_SOCKET} or manager.example:{API_PORT}",
     )

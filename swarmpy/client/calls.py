@@ -1,4 +1,4 @@
-"""What every group of calls stands on."""
+"""Base class of the mixins that make up `Client`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from swarmpy.client.connection import Connection
 
 
 class Calls:
-    """A few methods of the client over one connection; `Client` is all of them."""
+    """A group of client methods that share one connection. `Client` combines all groups."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection

@@ -1,4 +1,4 @@
-"""The SDK's front door: every call of the control API, as Python."""
+"""The async SDK client, with a method for every RPC of the control API."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Client(
     WaitCalls,
     ImageCalls,
 ):
-    """One swarm, from anywhere. Every error is a class of swarmpy/errors.py.
+    """Async client for a local or remote swarm. All errors are from `swarmpy.errors`.
 
     async with await Client.connect() as client:
         for node in (await client.nodes()).nodes:
@@ -57,15 +57,15 @@ class Client(
     async def connect(
         cls, address: str | None = None, *, identity: NodeIdentity | Path | None = None
     ) -> Self:
-        """Return a client that is connected.
+        """Connect to a swarm and return the client.
 
-        `address` is `unix:///path` or `host:port[,host:port...]`; None asks SWARMPY_HOST, and
-        without it this machine's daemon. Managers elsewhere want an `identity`, or a file or a
-        directory that holds one; None asks SWARMPY_IDENTITY.
+        `address` is `unix:///path` or `host:port[,host:port...]`. It defaults to SWARMPY_HOST, and
+        then to the local daemon. Remote managers require an `identity`, or a file or directory that
+        contains one; it defaults to SWARMPY_IDENTITY.
 
         Raises:
-            InvalidInput: the address or the identity cannot be used.
-            DaemonUnreachable: nobody answers there.
+            InvalidInput: the address or the identity is invalid.
+            DaemonUnreachable: no daemon responds at the address.
             PermissionDenied: this user may not open the socket.
         """
         where = resolve(address)
@@ -80,7 +80,7 @@ class Client(
         return cls(connection)
 
     async def close(self) -> None:
-        """End every call under way and the connection. May be called twice."""
+        """Cancel all calls in flight and close the connection. Idempotent."""
         await self._connection.close()
 
     async def __aenter__(self) -> Self:
@@ -98,7 +98,7 @@ class Client(
 def _identity(given: NodeIdentity | Path | None) -> NodeIdentity:
     if given is not None and not isinstance(given, Path):
         return given
-    from swarmpy.client.identity import read_identity  # noqa: PLC0415  this machine's daemon wants none
+    from swarmpy.client.identity import read_identity  # noqa: PLC0415  only needed for remote use
 
     return read_identity(given or _identity_path())
 
@@ -107,8 +107,7 @@ def _identity_path() -> Path:
     path = os.environ.get("SWARMPY_IDENTITY", "")
     if not path:
         raise InvalidInput(
-            "managers on other machines want a certificate, and none was given",
-            remedy="set SWARMPY_IDENTITY to a file that holds one, "
-            "or use the daemon of this machine",
+            "remote managers require a client certificate, but none was given",
+            remedy="set SWARMPY_IDENTITY to an identity file, or use the local daemon",
         )
     return Path(path)

@@ -1,4 +1,4 @@
-"""The swarm as a whole: its settings, the key that unlocks its managers, its backup."""
+"""Client methods for swarm-wide settings, the unlock key, CA rotation and backups."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ class ClusterCalls(Calls):
         autolock: bool | None = None,
         unlock_key: str = "",
     ) -> Cluster:
-        """Change the settings that are set and nothing else; return the swarm as it is then.
+        """Update only the settings that are set, and return the updated cluster.
 
-        `unlock_key` is what autolock begins with: whoever made it has it even if the answer is
-        lost. Without one the managers make it.
+        `unlock_key` is the initial key when autolock is enabled. A caller that generates the key
+        still has it if the response is lost. By default the managers generate it.
 
         Raises:
-            InvalidInput: a setting cannot be so.
+            InvalidInput: a setting is invalid.
         """
         request = UpdateClusterRequest(settings=settings, autolock=autolock, unlock_key=unlock_key)
         return await self._connection.write(lambda c: c.UpdateCluster, request)
 
     async def unlock_key(self) -> str:
-        """Return the key that opens locked managers; "" while autolock is off."""
+        """Return the key that unlocks managers; "" while autolock is off."""
         answer = await self._connection.read(lambda c: c.GetUnlockKey, GetUnlockKeyRequest())
         return answer.key
 
     async def rotate_unlock_key(self, key: str = "") -> str:
-        """Let another one, yours or one that the managers make, take its place; return it.
+        """Replace the unlock key with `key`, or with a generated one, and return the new key.
 
         Raises:
             WrongState: autolock is off.
@@ -60,8 +60,8 @@ class ClusterCalls(Calls):
         return await self._connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
 
     async def backup(self) -> BackupContent:
-        """Return everything that the swarm knows, its secrets too: encrypt it before it is
-        written anywhere.
+        """Return the swarm's complete state. It includes secrets, so encrypt it before
+        storing it.
         """
         chunks = self._connection.stream(lambda c: c.GetBackup, GetBackupRequest())
         return BackupContent.FromString(b"".join([chunk.data async for chunk in chunks]))

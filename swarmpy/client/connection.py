@@ -1,10 +1,10 @@
-"""The way to the managers: finds one that answers, follows the leader, retries what is safe.
+"""The connection to the managers: selects one, follows the leader and retries when it is safe.
 
-A read is asked again whenever the managers were not available. A write is sent again only
-when the failure says that nothing was written: no connection was made, or the manager that
-was asked does not lead. Every other broken write is `OutcomeUnknown`: look, then decide.
+A read is retried whenever the managers are unavailable. A write is retried only when the failure
+proves that nothing was written: no connection was made, or the manager is not the leader. Any other
+interrupted write raises `OutcomeUnknown`, and the caller must check the state before retrying.
 
-A manager that stops responding is replaced by another one: see link.py.
+Failover from an unresponsive manager is in link.py.
 """
 
 from __future__ import annotations
@@ -45,9 +45,9 @@ Both: TypeAlias = "Callable[[ControlAsyncStub], grpc.aio.StreamStreamMultiCallab
 Stream: TypeAlias = "grpc.aio.UnaryStreamCall[Q, A] | grpc.aio.StreamStreamCall[Q, A]"
 
 CALL_S = 30.0
-"""How long one call may take; a group commit on a slow disk takes well under a second."""
+"""Deadline of one call. A group commit on a slow disk takes well under a second."""
 PATIENCE_S = 15.0
-"""How long a call is tried again: an election takes less."""
+"""How long a call is retried; longer than a leader election."""
 DISCOVER_S = 1.0
 """How long connecting waits for the list of managers."""
 FIRST_DELAY_S = 0.05
@@ -55,7 +55,7 @@ LAST_DELAY_S = 2.0
 
 
 def delays() -> Iterator[float]:
-    """Yield how long to wait before each new try, in seconds: doubling, then level."""
+    """Yield retry delays in seconds: exponential backoff up to `LAST_DELAY_S`."""
     delay_s = FIRST_DELAY_S
     while True:
         yield delay_s
@@ -63,17 +63,17 @@ def delays() -> Iterator[float]:
 
 
 def nothing_was_written(error: SwarmPyError) -> bool:
-    """Whether a write that failed so may be sent again without happening twice."""
+    """Return whether a write that failed with `error` can be retried without applying twice."""
     return isinstance(error, NotLeader | NoLeader | DaemonUnreachable)
 
 
 def may_pass(error: SwarmPyError) -> bool:
-    """Whether asking again, without having written anything, may succeed."""
+    """Return whether `error` is transient, so that retrying a read may succeed."""
     return isinstance(error, Unavailable) and not isinstance(error, EngineUnavailable)
 
 
 class Connection:
-    """One channel at a time, to one of `addresses` or to the leader they name."""
+    """Uses one channel at a time, to one of `addresses` or to the leader that they report."""
 
     def __init__(
         self,
@@ -83,8 +83,8 @@ class Connection:
         patience_s: float = PATIENCE_S,
         metadata: Sequence[tuple[str, str]] = (),
     ) -> None:
-        """`metadata` goes with every call."""
-        assert addresses, "a connection needs somebody to call"
+        """`metadata` is sent with every call."""
+        assert addresses, "a connection needs at least one address"
         self._addresses = tuple(addresses)
         self._dial = dial
         self._patience_s = patience_s
@@ -102,7 +102,7 @@ class Connection:
     # --- calls
 
     async def open(self) -> None:
-        """Connect to the first address that answers. Raises DaemonUnreachable."""
+        """Connect to the first address that responds. Raises DaemonUnreachable."""
 
         async def once() -> None:
             async with self._connected():
@@ -125,7 +125,9 @@ class Connection:
             self._addresses = tuple(dict.fromkeys([*self._addresses, *filter(None, found)]))
 
     async def read(self, pick: Unary[Q, A], request: Q) -> A:
-        """Return the answer. Raises what the manager raised, or Unavailable after a while."""
+        """Make a read-only call. Raises the manager's error, or Unavailable once retries
+        time out.
+        """
 
         async def once() -> A:
             async with self._connected() as link:
@@ -137,11 +139,11 @@ class Connection:
         return await self._persist(once, may_pass)
 
     async def write(self, pick: Unary[Q, A], request: Q) -> A:
-        """Return the answer to a call that changes something; it happens at most once.
+        """Make a mutating call, which is applied at most once.
 
         Raises:
-            OutcomeUnknown: the connection broke before the answer; it may have happened.
-            TimedOut: there was no answer in time; it may have happened too.
+            OutcomeUnknown: the connection broke before the response; the write may be applied.
+            TimedOut: no response arrived in time; the write may be applied.
         """
 
         async def once() -> A:
@@ -154,7 +156,7 @@ class Connection:
         return await self._persist(once, nothing_was_written)
 
     async def stream(self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A, None]:
-        """Yield what the manager sends. Opened again only until the first item is there."""
+        """Make a server-streaming call. It is retried only until the first item arrives."""
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(request, metadata=self._metadata)
@@ -166,7 +168,7 @@ class Connection:
     async def converse(
         self, pick: Both[Q, A], frames: Callable[[], AsyncIterator[Q]]
     ) -> AsyncGenerator[A, None]:
-        """Send `frames()` and yield the answers. Never begun twice."""
+        """Make a bidirectional streaming call that sends `frames()`. It starts at most once."""
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(frames(), metadata=self._metadata)
@@ -176,12 +178,12 @@ class Connection:
                 yield item
 
     async def close(self) -> None:
-        """Drop the channels; calls under way are cancelled. May be called twice."""
+        """Close all channels, which cancels calls in flight. Idempotent."""
         links, self._links, self._link = self._links, set(), None
         for link in links:
             await link.close()
 
-    # --- how
+    # --- retries and links
 
     async def _open(
         self, begin: Callable[[ControlAsyncStub], Stream[Q, A]], *, repeatable: bool
@@ -214,7 +216,7 @@ class Connection:
     async def _persist(
         self, once: Callable[[], Awaitable[R]], again: Callable[[SwarmPyError], bool]
     ) -> R:
-        """Return what `once` returns, tried until `again` says no or patience ends."""
+        """Return the result of `attempt_once`, retrying while `is_retryable` and time remains."""
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + self._patience_s
         for tries, delay_s in enumerate(delays(), start=1):
@@ -228,7 +230,7 @@ class Connection:
                 if not again(error) or pointless or loop.time() + delay_s > give_up_at:
                     raise
             await asyncio.sleep(delay_s)
-        raise AssertionError("delays() has no end")
+        raise AssertionError("delays() is infinite")
 
     def _next_address(self, error: SwarmPyError) -> str:
         """Return the address to try after an error: the leader that it names, or the next one."""
@@ -287,7 +289,8 @@ def _errors_after_sending() -> Iterator[None]:
             # A deadline stays a TimedOut: programs rely on that class and on exit code 5.
             raised = TimedOut if isinstance(error, TimedOut) else OutcomeUnknown
             raise raised(
-                f"the call ended before the answer came: {error.message}",
-                remedy="it may have happened: look, and repeat the command if it did not",
+                f"the call ended before a response arrived: {error.message}",
+                remedy="the change may have been applied: check, and repeat the command if it was "
+                "not",
             ) from error
         raise

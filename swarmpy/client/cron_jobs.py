@@ -1,4 +1,4 @@
-"""Cron jobs: what runs whenever a schedule says so."""
+"""Client methods for cron jobs."""
 
 from __future__ import annotations
 
@@ -18,15 +18,17 @@ from swarmpy.pb.specs_pb2 import CronJobSpec
 
 
 class CronJobCalls(Calls):
-    """A cron job is named by its id, a unique prefix of it, or its name."""
+    """A cron job is referenced by ID, unique ID prefix or name."""
 
     async def create_cron_job(self, spec: CronJobSpec) -> CronJob:
-        """Store a cron job; times before now do not count. Raises AlreadyExists or InvalidInput."""
+        """Create a cron job; past times do not trigger runs. Raises AlreadyExists or
+        InvalidInput.
+        """
         request = CreateCronJobRequest(spec=spec)
         return await self._connection.write(lambda c: c.CreateCronJob, request)
 
     async def cron_jobs(self, *, stack: str = "") -> list[CronJobSummary]:
-        """Return every cron job, or those of one stack, with its next time and its runs' number."""
+        """List all cron jobs, or those of one stack, with their next time and active run count."""
         request = ListCronJobsRequest(stack=stack)
         answer = await self._connection.read(lambda c: c.ListCronJobs, request)
         return list(answer.cron_jobs)
@@ -37,7 +39,7 @@ class CronJobCalls(Calls):
         return await self._connection.read(lambda c: c.GetCronJob, request)
 
     async def update_cron_job(self, ref: str, spec: CronJobSpec, *, version: int = 0) -> CronJob:
-        """Make `spec` the cron job's spec; runs that were started go on as they are.
+        """Replace the cron job's spec. Runs that have already started are not affected.
 
         Raises:
             Conflict: the cron job has changed since `version`.
@@ -46,11 +48,11 @@ class CronJobCalls(Calls):
         return await self._connection.write(lambda c: c.UpdateCronJob, request)
 
     async def run_cron_job(self, ref: str) -> Service:
-        """Start one run now, whatever the schedule says; return it."""
+        """Start a run now, regardless of the schedule, and return it."""
         request = RunCronJobRequest(cron_job=ref)
         return await self._connection.write(lambda c: c.RunCronJob, request)
 
     async def remove_cron_job(self, ref: str) -> None:
-        """Stop its runs, then forget it."""
+        """Stop the cron job's runs and remove it."""
         request = RemoveCronJobRequest(cron_job=ref)
         await self._connection.write(lambda c: c.RemoveCronJob, request)

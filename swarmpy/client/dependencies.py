@@ -1,4 +1,4 @@
-"""What services refer to by name: configs, secrets and networks."""
+"""Client methods for the objects that services refer to: configs, secrets and networks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 
 
 class DependencyCalls(Calls):
-    """Each is named by its id, a unique prefix of it, or its name; InUse while referred to."""
+    """Objects are referenced by ID, unique ID prefix or name. Removing a used one raises InUse."""
 
     async def create_config(
         self,
@@ -38,9 +38,9 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
     ) -> Config:
-        """Store a config: one file, or `entries`, which are its keys. Raises AlreadyExists.
+        """Create a config from one file's `data`, or from keyed `entries`. Raises AlreadyExists.
 
-        A template is filled in for each task: see docs/guides/configs-and-secrets.md.
+        A template is expanded for each task: see docs/guides/configs-and-secrets.md.
         """
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
@@ -50,11 +50,11 @@ class DependencyCalls(Calls):
         )
 
     async def create_configs(self, specs: Iterable[ConfigSpec]) -> list[str]:
-        """Store many in one step, or none of them; return their ids.
+        """Create several configs atomically and return their IDs.
 
         Raises:
             AlreadyExists: one of the names is taken.
-            InvalidInput: one is wrong, or they are more than 1,000, or than 1.5 MB.
+            InvalidInput: a spec is invalid, or the batch exceeds 1,000 configs or 1.5 MB.
         """
         request = BatchCreateConfigsRequest(specs=specs)
         return (await self._connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
@@ -68,13 +68,15 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
     ) -> Config:
-        """Make the next version of a config, which is all of it: what follows it rolls, or changes
-        in place. The same content makes none.
+        """Create the next version of a config, replacing all of its content.
+
+        Services that track the latest version get a rolling update, or their files change in place.
+        Unchanged content creates no version.
 
         Raises:
-            NotFound: there is none of this name.
-            InUse: it is a stack's.
-            InvalidInput: a service names a key that it would not have any more.
+            NotFound: no config has this name.
+            InUse: the config belongs to a stack.
+            InvalidInput: a service refers to a key that the new version lacks.
         """
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
@@ -93,7 +95,7 @@ class DependencyCalls(Calls):
         return list(answer.configs)
 
     async def remove_config(self, ref: str) -> None:
-        """Forget a config, all versions of it. Raises InUse."""
+        """Remove a config with all its versions. Raises InUse."""
         await self._connection.write(lambda c: c.RemoveConfig, RemoveConfigRequest(config=ref))
 
     async def create_secret(
@@ -105,12 +107,13 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
     ) -> Secret:
-        """Store a secret: one file, or `entries`, which are its keys. Its data never comes back.
+        """Create a secret from one file's `data`, or from keyed `entries`.
 
-        A template is filled in for each task: see docs/guides/configs-and-secrets.md.
+        The API never returns the data. A template is expanded for each task: see
+        docs/guides/configs-and-secrets.md.
 
         Raises:
-            AlreadyExists: there is one of this name.
+            AlreadyExists: the name is taken.
         """
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
@@ -120,7 +123,7 @@ class DependencyCalls(Calls):
         )
 
     async def create_secrets(self, specs: Iterable[SecretSpec]) -> list[str]:
-        """Do for secrets what `create_configs` does."""
+        """Create several secrets atomically and return their IDs; see `create_configs`."""
         request = BatchCreateSecretsRequest(specs=specs)
         return (await self._connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
 
@@ -133,13 +136,15 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
     ) -> Secret:
-        """Make the next version of a secret, which is all of it: what follows it rolls, or changes
-        in place. The same content makes none.
+        """Create the next version of a secret, replacing all of its content.
+
+        Services that track the latest version get a rolling update, or their files change in place.
+        Unchanged content creates no version.
 
         Raises:
-            NotFound: there is none of this name.
-            InUse: it is a stack's.
-            InvalidInput: a service names a key that it would not have any more.
+            NotFound: no secret has this name.
+            InUse: the secret belongs to a stack.
+            InvalidInput: a service refers to a key that the new version lacks.
         """
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
@@ -149,7 +154,7 @@ class DependencyCalls(Calls):
         )
 
     async def secret(self, ref: str) -> Secret:
-        """Return how long each key of the newest version of a secret is. Raises NotFound."""
+        """Return a secret's newest version, with sizes instead of data. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetSecret, GetSecretRequest(secret=ref))
 
     async def secrets(self) -> list[Secret]:
@@ -158,11 +163,11 @@ class DependencyCalls(Calls):
         return list(answer.secrets)
 
     async def remove_secret(self, ref: str) -> None:
-        """Forget a secret, all versions of it. Raises InUse."""
+        """Remove a secret with all its versions. Raises InUse."""
         await self._connection.write(lambda c: c.RemoveSecret, RemoveSecretRequest(secret=ref))
 
     async def create_network(self, spec: NetworkSpec) -> Network:
-        """Store a network; its subnet is chosen when the spec names none."""
+        """Create a network. A subnet is allocated if the spec has none."""
         return await self._connection.write(
             lambda c: c.CreateNetwork, CreateNetworkRequest(spec=spec)
         )
@@ -173,5 +178,5 @@ class DependencyCalls(Calls):
         return list(answer.networks)
 
     async def remove_network(self, ref: str) -> None:
-        """Forget a network. Raises InUse."""
+        """Remove a network. Raises InUse."""
         await self._connection.write(lambda c: c.RemoveNetwork, RemoveNetworkRequest(network=ref))

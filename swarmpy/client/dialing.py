@@ -1,4 +1,4 @@
-"""Makes channels to managers, and tells whether one is connected before anything is sent."""
+"""Creates gRPC channels, and waits for them to connect before any request is sent."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from swarmpy.errors import DaemonUnreachable, PermissionDenied
 from swarmpy.rpc.grpc_channel import ANSWER_MAX_BYTES, METADATA_MAX_BYTES
 
 Dial: TypeAlias = Callable[[str], grpc.aio.Channel]
-"""Address -> channel; it may raise DaemonUnreachable or PermissionDenied at once."""
+"""Creates a channel to an address. May raise DaemonUnreachable or PermissionDenied."""
 
 CONNECT_S = 5.0
-"""How long one manager may take to accept a connection."""
+"""Timeout for connecting to one manager."""
 OPTIONS = (
     ("grpc.max_receive_message_length", ANSWER_MAX_BYTES),
     ("grpc.max_metadata_size", METADATA_MAX_BYTES),
     ("grpc.absolute_max_metadata_size", METADATA_MAX_BYTES),
-    ("grpc.use_local_subchannel_pool", 1),  # no back-off left behind by an earlier channel
+    ("grpc.use_local_subchannel_pool", 1),  # do not inherit an earlier channel's backoff
 )
 
 
 def dial_local(address: str) -> grpc.aio.Channel:
-    """Return a channel to `unix:/path`; the socket's file mode is the permission.
+    """Return a channel to `unix:/path`. The socket's file mode controls access.
 
     Raises:
-        DaemonUnreachable: nothing listens there.
+        DaemonUnreachable: the socket does not exist.
         PermissionDenied: this user may not open it.
     """
     path = Path(address.removeprefix("unix:"))
@@ -40,9 +40,9 @@ def dial_local(address: str) -> grpc.aio.Channel:
         raise _forbidden(path) from error
     except OSError as error:
         raise DaemonUnreachable(
-            f"no node daemon answers at {path}",
-            remedy="swarmpy init starts a swarm here, swarmpy join adds this machine to one; "
-            "SWARMPY_HOST names another",
+            f"no node daemon is listening at {path}",
+            remedy="swarmpy init creates a swarm on this host, and swarmpy join adds it to "
+            "one; to use a remote swarm, set SWARMPY_HOST",
         ) from error
     if not os.access(path, os.R_OK | os.W_OK):
         raise _forbidden(path)
@@ -51,15 +51,15 @@ def dial_local(address: str) -> grpc.aio.Channel:
 
 def _forbidden(path: Path) -> PermissionDenied:
     return PermissionDenied(
-        f"this user may not open {path}", remedy="use sudo, or join the group that owns it"
+        f"permission denied on {path}", remedy="use sudo, or join the group that owns it"
     )
 
 
 async def reachable(channel: grpc.aio.Channel, address: str) -> None:
-    """Return once the channel is connected. Nothing of a call has left before that.
+    """Wait until the channel is connected. No request has been sent at that point.
 
     Raises:
-        DaemonUnreachable: nobody accepts the connection, or not in time.
+        DaemonUnreachable: the connection failed or timed out.
     """
     try:
         async with asyncio.timeout(CONNECT_S):
@@ -76,6 +76,6 @@ async def reachable(channel: grpc.aio.Channel, address: str) -> None:
     except TimeoutError:
         pass
     raise DaemonUnreachable(
-        f"nobody answers at {address.removeprefix('unix:')}",
-        remedy="see whether the daemon runs: swarmpy doctor",
+        f"cannot connect to {address.removeprefix('unix:')}",
+        remedy="check that the daemon is running: swarmpy doctor",
     )

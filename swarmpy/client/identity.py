@@ -1,4 +1,4 @@
-"""Reads the certificate that a client shows to managers on other machines."""
+"""Reads the identity (key and certificates) that a client presents to remote managers."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ FILE_BYTES = 64 * 1024
 
 
 def read_identity(path: Path) -> NodeIdentity:
-    """Return the identity in a file, or in a directory, as a node keeps it in its own.
+    """Read an identity from a file, or from a directory such as a node's state directory.
 
-    A node's sealed key is opened with its node key, if this process has access to that.
+    A node's sealed key is decrypted with its node key, if this process has access to that.
 
     Raises:
-        InvalidInput: there is none, or it cannot be used.
+        InvalidInput: the identity is missing or unusable.
     """
     stored = read_stored_identity(path)
     try:
@@ -29,7 +29,7 @@ def read_identity(path: Path) -> NodeIdentity:
 
 
 def read_stored_identity(path: Path) -> StoredIdentity:
-    """Return the public part of an identity, without opening its key. Raises InvalidInput."""
+    """Return the public part of an identity, without decrypting its key. Raises InvalidInput."""
     if path.is_dir():
         path /= IDENTITY_FILE
     try:
@@ -38,7 +38,7 @@ def read_stored_identity(path: Path) -> StoredIdentity:
     except OSError as error:
         raise InvalidInput(
             f"{path}: {error.strerror}",
-            remedy="SWARMPY_IDENTITY names a file that holds a key and its certificates",
+            remedy="set SWARMPY_IDENTITY to a file that contains a key and its certificates",
         ) from error
     try:
         return StoredIdentity.parse(path, data)

@@ -32,7 +32,7 @@ HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 QUIET_S = 1.0
 """Time without a response after which the manager gets a health check."""
 SUSPECT_S = 1.0
-"""Time without an answer to the health check after which a new connection is tried."""
+"""Time without a response to the health check after which a new connection is tried."""
 CONFIRM_S = 3.0
 """Time for either of the two to succeed before the manager is given up."""
 STEP_S = 0.25

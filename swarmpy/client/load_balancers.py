@@ -1,4 +1,4 @@
-"""Load balancers that stand apart from services."""
+"""Client methods for load balancers, which are defined separately from services."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from swarmpy.pb.specs_pb2 import LoadBalancerSpec
 
 
 class LoadBalancerCalls(Calls):
-    """Each is named by its name, its id, or a unique prefix of that."""
+    """A load balancer is referenced by ID, unique ID prefix or name."""
 
     async def create_load_balancer(self, spec: LoadBalancerSpec) -> LoadBalancer:
-        """Make a name and an address that lead to all ready tasks with certain labels.
+        """Create a load balancer: a name and address for all ready tasks that match a selector.
 
         Raises:
-            AlreadyExists: there is one of this name.
-            NotFound: one of its networks is not there.
+            AlreadyExists: the name is taken.
+            NotFound: one of its networks does not exist.
         """
         request = CreateLoadBalancerRequest(spec=spec)
         return await self._connection.write(lambda c: c.CreateLoadBalancer, request)
@@ -31,24 +31,28 @@ class LoadBalancerCalls(Calls):
     async def update_load_balancer(
         self, spec: LoadBalancerSpec, *, version: int = 0
     ) -> LoadBalancer:
-        """Put this spec in place of that of the same name: another selector moves all new
-        connections at once. Raises Conflict when `version` is not its version any more.
+        """Replace the spec of the load balancer that has the same name.
+
+        A new selector applies to all new connections at once.
+
+        Raises:
+            Conflict: the load balancer has changed since `version`.
         """
         request = UpdateLoadBalancerRequest(spec=spec, version=version)
         return await self._connection.write(lambda c: c.UpdateLoadBalancer, request)
 
     async def load_balancers(self) -> list[LoadBalancerSummary]:
-        """Return each, with how many tasks are behind it, or why none is."""
+        """List load balancers, each with its ready task count or the reason why it has none."""
         request = ListLoadBalancersRequest()
         answer = await self._connection.read(lambda c: c.ListLoadBalancers, request)
         return list(answer.load_balancers)
 
     async def load_balancer(self, ref: str) -> LoadBalancerSummary:
-        """Return one. Raises NotFound."""
+        """Return one load balancer. Raises NotFound."""
         request = GetLoadBalancerRequest(load_balancer=ref)
         return await self._connection.read(lambda c: c.GetLoadBalancer, request)
 
     async def remove_load_balancer(self, ref: str) -> None:
-        """Forget a load balancer; the tasks behind it stay. Raises NotFound."""
+        """Remove a load balancer. Its tasks keep running. Raises NotFound."""
         request = RemoveLoadBalancerRequest(load_balancer=ref)
         await self._connection.write(lambda c: c.RemoveLoadBalancer, request)

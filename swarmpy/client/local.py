@@ -1,4 +1,4 @@
-"""Speaks with the daemon of this machine about itself: its readiness and its lock."""
+"""Client for the local daemon's own API: readiness and unlocking."""
 
 from __future__ import annotations
 
@@ -31,20 +31,20 @@ POLL_S = 0.05
 
 
 class LocalClient:
-    """Every call is a connection of its own, for a daemon that is unlocked listens anew."""
+    """Opens a new connection for each call, because unlocking makes the daemon listen again."""
 
     def __init__(self, socket_path: Path) -> None:
         self._address = f"unix:{socket_path}"
 
     def lock(self) -> LockKind.ValueType:
-        """Return what the node waits for. Raises DaemonUnreachable."""
+        """Return the kind of key that the node is waiting for. Raises DaemonUnreachable."""
         return asyncio.run(self._lock())
 
     def status(self, timeout_s: float = CALL_TIMEOUT_S) -> GetStatusResponse | None:
         """Return whether the node is ready and why not; None from a daemon too old to report it.
 
         Raises:
-            Unavailable, TimedOut: the daemon does not answer.
+            Unavailable, TimedOut: the daemon does not respond.
         """
         request = GetStatusRequest()
         try:
@@ -53,20 +53,20 @@ class LocalClient:
             return None
 
     def unlock(self, typed: str) -> None:
-        """Open it.
+        """Unlock the node with a key or passphrase.
 
         Raises:
-            PermissionDenied, InvalidInput: it is another key, or none.
-            DaemonUnreachable: nobody answers.
+            PermissionDenied, InvalidInput: the key is wrong or malformed.
+            DaemonUnreachable: the daemon does not respond.
         """
         request = UnlockRequest(key=typed)
         asyncio.run(self._call(lambda stub: stub.Unlock(request, timeout=CALL_TIMEOUT_S)))
 
     def next_lock(self, opened: LockKind.ValueType) -> LockKind.ValueType:
-        """Return what the node waits for once the lock that was opened is gone.
+        """Wait until the lock `opened` is released, and return the next lock, if any.
 
         Raises:
-            TimedOut: it does not answer again.
+            TimedOut: the daemon does not respond again in time.
         """
         return asyncio.run(self._next_lock(opened))
 
@@ -81,13 +81,13 @@ class LocalClient:
             try:
                 kind = await self._lock()
             except (Unavailable, WrongState):
-                kind = opened  # it is about to listen anew
+                kind = opened  # the daemon is reopening its socket
             if kind != opened:
                 return kind
             await asyncio.sleep(POLL_S)
         raise TimedOut(
-            f"the node was unlocked, and does not answer after {OPEN_TIMEOUT_S:.0f} s",
-            remedy="swarmpy doctor says where its log is",
+            f"the node was unlocked, but does not respond after {OPEN_TIMEOUT_S:.0f} s",
+            remedy="check its log; swarmpy doctor shows the location",
         )
 
     async def _call(self, ask: Callable[[LocalAsyncStub], Awaitable[T]]) -> T:

@@ -1,4 +1,4 @@
-"""The machines of the swarm, and the tokens that let more of them in."""
+"""Client methods for nodes and join tokens."""
 
 from __future__ import annotations
 
@@ -35,18 +35,18 @@ from swarmpy.pb.types_pb2 import (
 
 
 class NodeCalls(Calls):
-    """A node is named by its id, a unique prefix of it, or its hostname."""
+    """A node is referenced by ID, unique ID prefix or hostname."""
 
     async def cluster(self) -> Cluster:
-        """Return the swarm itself: its id, its settings, its certificate."""
+        """Return the cluster object: the swarm's ID, settings and CA certificate."""
         return await self._connection.read(lambda c: c.GetCluster, GetClusterRequest())
 
     async def nodes(self) -> ListNodesResponse:
-        """Return every node, and which managers lead and answer."""
+        """List all nodes, with the leader and the reachable managers."""
         return await self._connection.read(lambda c: c.ListNodes, ListNodesRequest())
 
     async def explain_network(self) -> ExplainNetworkResponse:
-        """Let every node probe all others, which takes some seconds; return what they found."""
+        """Have every node probe all others, and return the results. Takes a few seconds."""
         return await self._connection.read(lambda c: c.ExplainNetwork, ExplainNetworkRequest())
 
     async def node(self, ref: str) -> Node:
@@ -62,7 +62,7 @@ class NodeCalls(Calls):
         labels_add: Mapping[str, str] | None = None,
         labels_remove: Sequence[str] = (),
     ) -> Node:
-        """Change what is given and nothing else; return the node as it is then."""
+        """Update only the given fields, and return the updated node."""
         request = UpdateNodeRequest(
             node=ref,
             availability=availability,
@@ -75,27 +75,30 @@ class NodeCalls(Calls):
     async def taint_node(
         self, ref: str, *, add: Sequence[Taint] = (), remove: Sequence[str] = ()
     ) -> Node:
-        """Give a node taints, and take away those of the keys `remove`; return it."""
+        """Add taints, remove those with the keys in `remove`, and return the updated node."""
         request = UpdateNodeRequest(node=ref, taints_add=add, taints_remove=remove)
         return await self._connection.write(lambda c: c.UpdateNode, request)
 
     async def maintain_node(self, ref: str, starts_at_ms: int, ends_at_ms: int) -> Node:
-        """Drain a node from one time to another, ms since the Unix epoch; 0 and 0 ends that."""
+        """Set a maintenance window, in ms since the Unix epoch, during which the node is drained.
+
+        Pass 0 for both times to clear it.
+        """
         window = MaintenanceWindow(starts_at_ms=starts_at_ms, ends_at_ms=ends_at_ms)
         request = UpdateNodeRequest(node=ref, maintenance=window)
         return await self._connection.write(lambda c: c.UpdateNode, request)
 
     async def rebalance(self, *, dry_run: bool = False, most: int = 0) -> list[TaskMove]:
-        """Let tasks move where that spreads them better; return which, `most` of them at most.
+        """Move up to `most` tasks to spread services more evenly, and return the moves.
 
-        They move as fast as their services' disruption budgets allow. A dry run moves none.
+        Tasks move as fast as their services' disruption budgets allow. A dry run moves none.
         """
         request = RebalanceRequest(dry_run=dry_run, most=most)
         answer = await self._connection.write(lambda c: c.Rebalance, request)
         return list(answer.moves)
 
     async def remove_node(self, ref: str, *, force: bool = False) -> None:
-        """Forget a node that is down; with `force` also one that is not."""
+        """Remove a node. Without `force`, the node must be down."""
         request = RemoveNodeRequest(node=ref, force=force)
         await self._connection.write(lambda c: c.RemoveNode, request)
 
@@ -107,13 +110,13 @@ class NodeCalls(Calls):
         uses: int = 1,
         node: str = "",
     ) -> CreateTokenResponse:
-        """Return a new right to join; its `secret` is shown this once.
+        """Create a join token. Its `secret` is returned only once.
 
-        With `node` (id, id prefix or hostname) the token only restores that existing node,
-        through `swarmpy rejoin`. The node keeps its role, whatever `role` is.
+        With `node` (ID, ID prefix or hostname) the token only restores that existing node, through
+        `swarmpy rejoin`. The node keeps its role, whatever `role` is.
 
         Raises:
-            NotFound: there is no such node.
+            NotFound: the node does not exist.
             WrongState: the leader runs a version that does not support `node`.
         """
         request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses, node=node)
@@ -127,10 +130,10 @@ class NodeCalls(Calls):
         return answer
 
     async def tokens(self) -> list[JoinToken]:
-        """Return the tokens that may still be used, without their secrets."""
+        """List join tokens, without their secrets."""
         answer = await self._connection.read(lambda c: c.ListTokens, ListTokensRequest())
         return list(answer.tokens)
 
     async def revoke_token(self, token_id: str) -> None:
-        """Make a token worthless. Raises NotFound."""
+        """Revoke a join token. Raises NotFound."""
         await self._connection.write(lambda c: c.RevokeToken, RevokeTokenRequest(id=token_id))

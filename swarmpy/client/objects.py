@@ -1,4 +1,4 @@
-"""Single objects of any stacks: made, changed and removed together, or none of them."""
+"""Client methods that apply or delete individual objects atomically, across stacks."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from swarmpy.pb.control_pb2 import (
 
 
 class ObjectCalls(Calls):
-    """What manifests of Kubernetes name."""
+    """Operations on the objects of Kubernetes manifests."""
 
     async def apply_objects(self, request: ApplyObjectsRequest) -> ApplyObjectsResponse:
-        """Make what is missing and change what is there; what is not named stays as it is.
+        """Create or update the objects in the request. Other objects are not changed.
 
-        Returns: what became of each object. Raises AlreadyExists, NotFound, InvalidInput, InUse.
+        Returns the outcome for each object. Raises AlreadyExists, NotFound, InvalidInput or InUse.
         """
         return await self._connection.write(lambda c: c.ApplyObjects, request)
 
     async def delete_objects(
         self, objects: Iterable[ObjectName], *, dry_run: bool = False
     ) -> list[StackChange]:
-        """Let objects end and go; return for each whether it is "removed" or was "missing".
+        """Delete objects, and return for each whether it was "removed" or "missing".
 
-        Raises InUse when something that stays needs one of them: nothing is removed then.
+        Raises InUse, and removes nothing, if a remaining object depends on one of them.
         """
         request = DeleteObjectsRequest(objects=objects, dry_run=dry_run)
         answer = await self._connection.write(lambda c: c.DeleteObjects, request)

@@ -1,4 +1,4 @@
-"""A local picture of what is watched, kept true by the watch."""
+"""A local cache of watched objects, like a Kubernetes informer cache."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ TABLE_OF: dict[type[Any], str] = {schema.row: schema.name for schema in SCHEMAS}
 
 @dataclass(slots=True)
 class Picture:
-    """What the watch has said so far."""
+    """The state that a watch has delivered so far."""
 
     index: int = 0
-    """Everything committed up to here is in it."""
+    """The cache includes every commit up to this index."""
     tables: defaultdict[str, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
-    """Table -> id -> row."""
+    """Table name -> object ID -> object."""
 
     @property
     def services(self) -> dict[str, Service]:
@@ -32,7 +32,7 @@ class Picture:
         return self.tables["tasks"]
 
     def take(self, changes: Changes) -> None:
-        """Bring the picture up to date."""
+        """Apply a batch of changes from the watch."""
         if changes.resync:
             self.tables.clear()
         self.index = max(self.index, changes.index)
@@ -42,6 +42,6 @@ class Picture:
             self.tables[gone.table].pop(gone.id, None)
 
     def tasks_of(self, service_id: str) -> list[Task]:
-        """Return a service's tasks, by slot, then node, the oldest first."""
+        """Return a service's tasks, sorted by slot, then node, then oldest first."""
         mine = [task for task in self.tasks.values() if task.service_id == service_id]
         return sorted(mine, key=lambda task: (task.slot, task.node_id, oldest_first(task)))

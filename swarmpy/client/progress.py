@@ -1,4 +1,4 @@
-"""How far services are from what was asked of them: a pure function over what a watch said."""
+"""Computes how far services are from their desired state, as a pure function of watched state."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import TaskState
 
 BEFORE = "before: "
-"""Begins the reason of a task that has not failed yet: why the one in its place did."""
+"""Prefix of a task's reason when it is the failure of the task's predecessor."""
 _SETTLED = {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
 _UNDER_WAY = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
 _COUNTED = {
@@ -45,52 +45,52 @@ _COUNTED = {
 
 @dataclass(frozen=True, slots=True)
 class TaskProgress:
-    """One slot's newest task."""
+    """The status of one slot's newest task."""
 
     task_id: str
     name: str
-    """`service.slot`, or `service@node` where there is one on each node."""
+    """`service.slot`, or `service@node` for a global service."""
     state: TaskState.ValueType
     reason: str
-    """Why it does not run; empty when it does, or nobody knows."""
+    """Why the task is not running; empty if it is running or the reason is unknown."""
     node_id: str
     served: bool
-    """It is as asked."""
+    """The slot has reached its desired state."""
     unplaced: bool
-    """No node takes it, and `reason` says why."""
+    """The task is unschedulable, and `reason` explains why."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceProgress:
-    """How one service stands."""
+    """The progress of one service."""
 
     service_id: str
     name: str
     running: int
-    """Slots that are as asked; of a job, those that have completed."""
+    """Number of slots in their desired state; for a job, the number of completed slots."""
     wanted: int
     tasks: tuple[TaskProgress, ...]
     rollout: RolloutState.ValueType
     rollout_message: str
     undone: bool
-    """An update to what was asked failed, and was rolled back."""
+    """The requested update failed and was rolled back."""
     blocked: str
-    """Why none of it can start, e.g. a port that is taken."""
+    """Why no task can start, for example because a port is in use."""
     failing: str
-    """Why it counts as unhealthy."""
+    """Why the service is considered unhealthy."""
     done: bool
     is_job: bool
 
     @property
     def counted(self) -> str:
-        """What the tasks of `running` are: the others may run all the same, as they were."""
+        """The label for the `running` count. During an update, old tasks may be running too."""
         if self.is_job:
             return "completed"
         return _COUNTED.get(self.rollout, "running")
 
     @property
     def unplaced(self) -> str:
-        """Why nothing moves: all that is missing waits for a node or a port. Else empty."""
+        """The reason if every missing task is waiting for a node or port; otherwise empty."""
         if self.done:
             return ""
         if self.blocked:
@@ -103,13 +103,13 @@ class ServiceProgress:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How everything that is waited for stands."""
+    """The progress of all services that are being waited for."""
 
     services: tuple[ServiceProgress, ...]
 
     @property
     def done(self) -> bool:
-        """All of it is what was asked."""
+        """Whether every service has converged."""
         return all(service.done for service in self.services)
 
     @property
@@ -122,7 +122,7 @@ class Progress:
 
     @property
     def unplaced(self) -> str:
-        """Why nothing moves: every service that is not done waits for a node or a port."""
+        """The reason if every unconverged service is waiting for a node or port; else empty."""
         reasons = [service.unplaced for service in self.services if not service.done]
         return reasons[0] if reasons and all(reasons) else ""
 
@@ -130,10 +130,10 @@ class Progress:
 def service_progress(
     service: Service, picture: Picture, *, since_version: int, asked_spec_version: int
 ) -> ServiceProgress:
-    """Return how `service` stands.
+    """Return the progress of `service`.
 
-    What failed up to `since_version` is old news. A rollback is bad news only when it put
-    something else in the place of what was asked, the spec of `asked_spec_version`.
+    Failures up to `since_version` are ignored. A rollback counts as a failure only if it replaced
+    the requested spec, whose version is `asked_spec_version`.
     """
     tasks = picture.tasks_of(service.id)
     slots = slots_of(service, tasks)
@@ -170,13 +170,13 @@ def service_progress(
 
 
 def _is_updated(service: Service) -> bool:
-    """Say whether its newest spec was rolled out: nodes that are down or paused follow later."""
+    """Return whether the newest spec was rolled out. Down or paused nodes catch up later."""
     is_over = service.rollout.state in _SETTLED - {ROLLOUT_STATE_NONE}
     return is_over and service.rollout.spec_version == service.spec_version
 
 
 def _failing(service: Service, slots: list[Slot], since_version: int) -> str:
-    """Return why it counts as unhealthy. Of a job that is tried again only the end counts."""
+    """Return why the service is unhealthy. A job retries, so only its final failure counts."""
     if is_job(service):
         is_failed = recorded(service).state == JOB_STATE_FAILED
         return service.job.message if is_failed else ""
@@ -196,7 +196,7 @@ def _wanted(service: Service, counting: list[Slot]) -> int:
 def _blocked(service: Service, slots: list[Slot]) -> str:
     if service.allocation_error:
         return service.allocation_error
-    return "no node takes it" if mode_of(service) in {GLOBAL, GLOBAL_JOB} and not slots else ""
+    return "no suitable node" if mode_of(service) in {GLOBAL, GLOBAL_JOB} and not slots else ""
 
 
 def _task_progress(slot: Slot) -> TaskProgress:
@@ -222,6 +222,6 @@ def _reason(task: Task, last_failure: str) -> str:
 
 
 def _last_failure(slot: Slot) -> str:
-    """Return why the task before this one failed: what a restarting task is about."""
+    """Return the failure of the previous task, which explains why this one is starting."""
     failures = [task for task in slot.failures() if task != slot.newest]
     return BEFORE + why_ended(failures[-1]) if failures else ""

@@ -1,4 +1,4 @@
-"""Registries: how nodes log in to them."""
+"""Client methods for registry credentials."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ from swarmpy.pb.objects_pb2 import RegistryCredential
 
 
 class RegistryCalls(Calls):
-    """A registry is named by its host, with its port if it has one of its own."""
+    """A registry is referenced by its host, with the port if that is not the default."""
 
     async def login_registry(
         self, registry: str, username: str, password: str
     ) -> RegistryCredential:
-        """Keep how to log in to a registry, for every node that pulls from it. The password never
-        comes back. Raises InvalidInput.
+        """Store the credentials that nodes use to pull from a registry.
+
+        The API never returns the password. Raises InvalidInput.
         """
         request = LoginRegistryRequest(
             registry=registry, username=username, password=password.encode()
@@ -26,11 +27,11 @@ class RegistryCalls(Calls):
         return await self._connection.write(lambda c: c.LoginRegistry, request)
 
     async def registries(self) -> list[RegistryCredential]:
-        """Return the registries that nodes know how to log in to, without passwords."""
+        """List registry credentials, without passwords."""
         answer = await self._connection.read(lambda c: c.ListRegistries, ListRegistriesRequest())
         return list(answer.registries)
 
     async def logout_registry(self, registry: str) -> None:
-        """Forget how to log in to a registry. Raises NotFound."""
+        """Remove the credentials of a registry. Raises NotFound."""
         request = LogoutRegistryRequest(registry=registry)
         await self._connection.write(lambda c: c.LogoutRegistry, request)

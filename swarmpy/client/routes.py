@@ -1,4 +1,4 @@
-"""Routes of HTTP requests: which there are, how their tasks do, which one a URL takes."""
+"""Client methods for HTTP routes and ingress statistics."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from swarmpy.pb.control_pb2 import (
 
 
 class RouteCalls(Calls):
-    """Routes come and go with the stacks that ask for them."""
+    """Routes are created and removed with the stacks that declare them."""
 
     async def routes(self, *, stack: str = "") -> list[RouteSummary]:
-        """Return the routes, in the order in which they are tried; of one stack if given."""
+        """List all routes, or those of one stack, in the order in which they are matched."""
         answer = await self._connection.read(lambda c: c.ListRoutes, ListRoutesRequest(stack=stack))
         return list(answer.routes)
 
     async def route(self, ref: str) -> RouteSummary:
-        """Return one route, by id, unique prefix of it, or name. Raises NotFound."""
+        """Return one route by ID, unique ID prefix or name. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetRoute, GetRouteRequest(route=ref))
 
     async def ingress(self) -> GetIngressResponse:
-        """Return what every node's ingress router has counted, and how tasks do behind it."""
+        """Return the counters and upstream statistics of every node's ingress router."""
         return await self._connection.read(lambda c: c.GetIngress, GetIngressRequest())
 
     async def watch_ingress(self, every_s: float = 2.0) -> AsyncGenerator[GetIngressResponse, None]:
-        """Yield what `ingress` returns, over and over, without end."""
+        """Yield the result of `ingress` every `every_s` seconds, indefinitely."""
         while True:
             yield await self.ingress()
             await asyncio.sleep(every_s)
@@ -47,6 +47,6 @@ class RouteCalls(Calls):
         headers: Mapping[str, str] | None = None,
         client: str = "",
     ) -> UrlExplanation:
-        """Return which route a request would take, and who may answer it. Raises InvalidInput."""
+        """Return the route that a request matches, and its upstream tasks. Raises InvalidInput."""
         request = ExplainUrlRequest(url=url, method=method, headers=headers, client=client)
         return await self._connection.read(lambda c: c.ExplainUrl, request)

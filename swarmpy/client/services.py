@@ -1,4 +1,4 @@
-"""Services: what shall run, how often, and how it is replaced."""
+"""Client methods for services and their updates."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 
 
 class ServiceCalls(Calls):
-    """A service is named by its id, a unique prefix of it, or its name."""
+    """A service is referenced by ID, unique ID prefix or name."""
 
     async def create_service(self, spec: ServiceSpec) -> Service:
-        """Store a service; its tasks follow. Raises AlreadyExists, InvalidInput or InUse."""
+        """Create a service; its tasks start later. Raises AlreadyExists, InvalidInput or InUse."""
         return await self._connection.write(
             lambda c: c.CreateService, CreateServiceRequest(spec=spec)
         )
 
     async def services(self, *, stack: str = "") -> ListServicesResponse:
-        """Return every service, or those of one stack, and how many tasks of each run."""
+        """List all services, or those of one stack, with their task counts."""
         return await self._connection.read(
             lambda c: c.ListServices, ListServicesRequest(stack=stack)
         )
@@ -51,12 +51,12 @@ class ServiceCalls(Calls):
         reason: str = "",
         image_digests: Mapping[str, str] | None = None,
     ) -> Service:
-        """Make `spec` the service's spec; tasks are replaced as it says.
+        """Replace the service's spec. Tasks are replaced according to its update settings.
 
-        `version` is that of the service the spec was made from: then nobody else's change is
-        overwritten. Without it whatever is there is overwritten. `reason` is remembered with the
-        revision that this makes. `image_digests` come from `resolve_images`; a changed digest
-        replaces the tasks even if the spec is the same.
+        Pass the `version` of the service that `spec` was derived from to avoid overwriting a
+        concurrent change; without it the update is unconditional. `reason` is recorded in the new
+        revision. `image_digests` come from `resolve_images`; a changed digest replaces the tasks
+        even if the spec is the same.
 
         Raises:
             Conflict: the service has changed since `version`.
@@ -67,48 +67,48 @@ class ServiceCalls(Calls):
         return await self._connection.write(lambda c: c.UpdateService, request)
 
     async def scale(self, ref: str, replicas: int) -> Service:
-        """Run so many replicas; a replicated job completes so often.
+        """Set the number of replicas, or of completions for a replicated job.
 
         Raises:
-            WrongState: it is of a mode that counts otherwise.
+            WrongState: the service's mode cannot be scaled.
         """
         request = ScaleServiceRequest(service=ref, replicas=replicas)
         return await self._connection.write(lambda c: c.ScaleService, request)
 
     async def rollback(self, ref: str, *, revision: int = 0) -> Service:
-        """Return to the spec before the last update, or to that of a revision.
+        """Roll back to the previous spec, or to that of `revision`.
 
         Raises:
-            WrongState: there is no spec before.
-            NotFound: there is no such revision any more, or it refers to what is gone.
+            WrongState: there is no previous spec.
+            NotFound: the revision is no longer retained, or refers to a removed object.
         """
         request = RollbackServiceRequest(service=ref, revision=revision)
         return await self._connection.write(lambda c: c.RollbackService, request)
 
     async def revisions(self, ref: str) -> list[Revision]:
-        """Return what the service was, and is, asked to be, oldest first."""
+        """List the service's revisions, oldest first. The last one is current."""
         request = ListRevisionsRequest(service=ref)
         return list((await self._connection.read(lambda c: c.ListRevisions, request)).revisions)
 
     async def pause(self, ref: str) -> Service:
-        """Let no update of it go on, or begin, until it is resumed."""
+        """Pause current and future updates of the service until it is resumed."""
         request = PauseServiceRequest(service=ref)
         return await self._connection.write(lambda c: c.PauseService, request)
 
     async def resume(self, ref: str) -> Service:
-        """Let updates go on, also one that paused because it failed."""
+        """Resume updates, including one that was paused because it failed."""
         request = ResumeServiceRequest(service=ref)
         return await self._connection.write(lambda c: c.ResumeService, request)
 
     async def restart(self, ref: str) -> Service:
-        """Replace every task as an update does; a job runs again."""
+        """Replace every task with a rolling update. A job runs again."""
         request = RestartServiceRequest(service=ref)
         return await self._connection.write(lambda c: c.RestartService, request)
 
     async def remove_service(self, ref: str, *, volumes: bool = False) -> str:
-        """Stop its tasks, then forget it; with `volumes` the data of its slots goes, too.
+        """Stop a service's tasks and remove it. With `volumes`, also delete its slot volumes.
 
-        Returns: its id. `wait_gone` returns once its name is free.
+        Returns the service's ID. Use `wait_gone` to wait until the name can be reused.
         """
         request = RemoveServiceRequest(service=ref, volumes=volumes)
         return (await self._connection.write(lambda c: c.RemoveService, request)).id

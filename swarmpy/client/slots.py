@@ -1,6 +1,7 @@
-"""Which tasks of a service count: a slot's newest task, of the newest spec, decides.
+"""Groups a service's tasks into slots. The newest task of the newest spec gives a slot's status.
 
-Tasks that replace each other share a slot; where there are no numbered slots, a node is one.
+Tasks that replace each other share a slot. For services without numbered slots, each node is a
+slot.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
 FAILURES_ALLOWED = 3
-"""So often one slot may fail while somebody waits before it counts as unhealthy."""
+"""Number of failures of one slot during a wait at which it is considered unhealthy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """The tasks of the newest spec that were made for one slot, oldest first; at least one."""
+    """The tasks of the newest spec in one slot, oldest first. There is at least one."""
 
     service: Service
     tasks: tuple[Task, ...]
@@ -41,18 +42,18 @@ class Slot:
 
     @property
     def is_wanted(self) -> bool:
-        """It was not scaled away."""
+        """Whether the slot still exists, rather than having been scaled down."""
         return keeps_slot(self.newest)
 
     @property
     def is_served(self) -> bool:
-        """It is as asked: running and ready, or ended well where it may end."""
+        """Whether the task is running and ready, or has completed where that is allowed."""
         if is_ready(self.newest):
             return wants_to_run(self.newest) and not is_job(self.service)
         return self.is_wanted and has_completed(self.newest) and may_end(self.service, self.newest)
 
     def failures(self, since_version: int = 0) -> list[Task]:
-        """Return its tasks that ended and should not have, after `since_version`."""
+        """Return the tasks that failed or exited unexpectedly after `since_version`."""
         return [
             task
             for task in self.tasks
@@ -61,7 +62,7 @@ class Slot:
         ]
 
     def unhealthy(self, since_version: int) -> str:
-        """Return why it counts as unhealthy, if it does: given up, or failed too often."""
+        """Return why the slot is unhealthy (restarts given up, or repeated failures), or ""."""
         looping = crash_loop(self.newest.status.containers)
         if looping and is_live(self.newest) and self.is_wanted:
             return f"{task_name(self.newest)}: {looping}"
@@ -76,7 +77,7 @@ class Slot:
 
 
 def slots_of(service: Service, tasks: Iterable[Task]) -> list[Slot]:
-    """Group a service's tasks of the newest spec; `tasks` are in the order of slots."""
+    """Group the tasks of a service's newest spec by slot. `tasks` must be sorted by slot."""
     groups: dict[SlotKey, list[Task]] = {}
     for task in tasks:
         if is_of_this_version(service, task):
@@ -87,5 +88,5 @@ def slots_of(service: Service, tasks: Iterable[Task]) -> list[Slot]:
 
 
 def is_left_over(service: Service, task: Task) -> bool:
-    """Whether it is of an older spec and nobody has told it to stop."""
+    """Return whether a task has an older spec and is not yet being shut down."""
     return is_live(task) and keeps_slot(task) and not is_of_this_version(service, task)

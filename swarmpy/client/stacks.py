@@ -1,4 +1,4 @@
-"""Stacks: one manifest, deployed and removed as a whole."""
+"""Client methods for stacks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from swarmpy.pb.specs_pb2 import StackSpec
 
 
 class StackCalls(Calls):
-    """A stack is named by its name."""
+    """A stack is referenced by name."""
 
     async def deploy(
         self,
@@ -32,13 +32,14 @@ class StackCalls(Calls):
         check_index: int = 0,
         image_digests: Mapping[str, str] | None = None,
     ) -> DeployStackResponse:
-        """Make the stack what `spec` says, in one step: all of it or nothing.
+        """Create or update a stack atomically so that it matches `spec`.
 
-        `reason` is remembered with the revision of each service that changes. With the index of
-        a plan, the stack must still be what it was then. `image_digests` come from
+        `reason` is recorded in the revision of each service that changes. If `check_index` is the
+        index of a plan, the stack must not have changed since that plan. `image_digests` come from
         `resolve_stack_images`; a service whose digest has changed is updated.
 
-        Returns: what was created, updated, removed or left alone. Raises InvalidInput, Clash.
+        Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
+        Clash.
         """
         request = DeployStackRequest(
             spec=spec, reason=reason, check_index=check_index, image_digests=image_digests
@@ -48,12 +49,12 @@ class StackCalls(Calls):
     async def plan_stack(
         self, spec: StackSpec, *, image_digests: Mapping[str, str] | None = None
     ) -> DeployStackResponse:
-        """Return what `deploy` would do, and where new tasks would run; change nothing."""
+        """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(spec=spec, dry_run=True, image_digests=image_digests)
         return await self._connection.read(lambda c: c.DeployStack, request)
 
     async def stack_revisions(self, name: str) -> list[StackRevision]:
-        """Return what a stack was deployed as, the oldest first."""
+        """List the revisions of a stack, oldest first."""
         request = ListStackRevisionsRequest(stack=name)
         answer = await self._connection.read(lambda c: c.ListStackRevisions, request)
         return list(answer.revisions)
@@ -75,11 +76,9 @@ class StackCalls(Calls):
     async def return_stack(
         self, name: str, revision: int = 0, *, reason: str = "", dry_run: bool = False
     ) -> DeployStackResponse:
-        """Deploy a stack as it once was, with the configs, secrets and image digests of then.
+        """Roll back a stack to a revision, including its configs, secrets and image digests.
 
-        Without `revision` it returns to `last_good_revision`.
-
-        Raises NotFound: that is not remembered.
+        `revision` defaults to `last_good_revision`. Raises NotFound if it is no longer retained.
         """
         revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
@@ -88,7 +87,7 @@ class StackCalls(Calls):
         return await self._connection.write(lambda c: c.DeployStack, request)
 
     async def stacks(self) -> list[StackSummary]:
-        """Return every stack with its counts."""
+        """List all stacks with their service and task counts."""
         answer = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())
         return list(answer.stacks)
 
@@ -97,9 +96,9 @@ class StackCalls(Calls):
         return await self._connection.read(lambda c: c.GetStack, GetStackRequest(stack=name))
 
     async def remove_stack(self, name: str, *, volumes: bool = False) -> None:
-        """Stop and forget all that belongs to the stack; its data only with `volumes`.
+        """Remove a stack and all its objects. Volume data is deleted only with `volumes`.
 
-        `wait_gone` returns once it can be deployed again.
+        Use `wait_gone` to wait until the stack can be deployed again.
         """
         request = RemoveStackRequest(stack=name, volumes=volumes)
         await self._connection.write(lambda c: c.RemoveStack, request)

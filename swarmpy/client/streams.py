@@ -1,4 +1,4 @@
-"""What goes on for a while: changes, log lines, and commands inside a task."""
+"""Streaming client methods: watch, logs, exec and port forwarding."""
 
 from __future__ import annotations
 
@@ -65,28 +65,28 @@ Row: TypeAlias = (
 )
 
 STDIN_BYTES = 32 * 1024
-"""How much of a given stdin goes into one frame."""
+"""Maximum number of bytes per frame when stdin is given as bytes."""
 QUIET_REOPENINGS = 8
-"""How often a watch is opened again, one after the other, without hearing anything."""
+"""Maximum number of consecutive times that a stream is reopened without receiving anything."""
 ESTABLISHED_S = 2 * PATIENCE_S
 """A stream that lasted this long was open, even if it delivered nothing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """What one commit changed, of that which is watched."""
+    """The changes of one commit to the watched objects."""
 
     index: int
-    """Of the commit; grows, also over a change of manager."""
+    """The commit's index. It keeps increasing across manager failovers."""
     resync: bool
-    """`rows` is everything there is: forget the rest. True first and after a lost connection."""
+    """`rows` is the full state and replaces any cached state. Set initially and on reconnect."""
     rows: tuple[Row, ...]
-    """New and changed objects, whole."""
+    """Created and updated objects, in full."""
     removed: tuple[RemovedRow, ...]
 
 
 class StreamCalls(Calls):
-    """Each call is an async iterator; leaving the loop ends the call."""
+    """Each method returns an async iterator. Leaving the loop cancels the call."""
 
     async def watch(
         self,
@@ -96,14 +96,14 @@ class StreamCalls(Calls):
         stack: str = "",
         reads: Sequence[AccessQuestion] = (),
     ) -> AsyncGenerator[Changes, None]:
-        """Yield what is there now, then every change; a lost connection starts over.
+        """Yield the current state, then every change. A lost connection causes a resync.
 
-        `tables` are "services", "tasks", "nodes", "events" and so on; none is all. An account sees
-        what it may read; `reads` is what it must be allowed to.
+        `tables` are "services", "tasks", "nodes", "events" and so on; the default is all. An
+        account sees only what it may read. `reads` lists permissions that it must have.
 
         Raises:
-            PermissionDenied: some of `reads` is not allowed.
-            Unavailable: no manager answers any more.
+            PermissionDenied: one of `reads` is not allowed.
+            Unavailable: no manager responds any longer.
         """
         request = WatchRequest(tables=tables, service=service, stack=stack, reads=reads)
         pauses = delays()
@@ -120,10 +120,10 @@ class StreamCalls(Calls):
                     raise
             reopenings += 1
             if reopenings > QUIET_REOPENINGS:
-                raise Unavailable("the managers end every watch at once")
+                raise Unavailable("the managers repeatedly closed the watch without sending data")
             await asyncio.sleep(next(pauses))
 
-    async def logs(  # noqa: PLR0913  each is one of the options that people know
+    async def logs(  # noqa: PLR0913  # one parameter per option of `docker logs`
         self,
         ref: str,
         *,
@@ -134,14 +134,15 @@ class StreamCalls(Calls):
         stderr: bool = True,
         container: str = "",
     ) -> AsyncGenerator[LogsResponse, None]:
-        """Yield the lines of a service or task; `tail` -1 is all that the nodes still have.
-        `container` names one of a pod's; they are all read without it.
+        """Yield the logs of a service or task.
 
-        A node that does not answer costs a warning in the response, not the answer.
+        A `tail` of -1 selects all lines that the nodes still have. `container` selects one
+        container of a pod; the default is all. An unresponsive node adds a warning to the response
+        instead of failing the call.
 
-        With `follow`, tasks that start later are read from their first line, and the stream
-        resumes after a change of leader without repeating a line. It ends when the service is
-        removed or the task has ended.
+        With `follow`, tasks that start later are read from their first line, and the stream resumes
+        after a change of leader without repeating a line. It ends when the service is removed or
+        the task has terminated.
         """
         options = LogOptions(
             follow=follow,
@@ -198,9 +199,9 @@ class StreamCalls(Calls):
         tty: bool = False,
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
-        """Run argv in a task and yield what it writes; the last item carries the exit code.
+        """Run `argv` in a task and yield its output. The last item carries the exit code.
 
-        `container` names one of a pod's; without it, it is the first.
+        `container` selects a container of a pod; the default is the first.
         """
         start = ExecRequest(
             task_id=ref, argv=argv, tty=tty, stdin=stdin is not None, container=container

@@ -1,4 +1,4 @@
-"""The same client for code that does not await: it runs the async one on a thread of its own."""
+"""The blocking SDK client, which runs the async client on a private thread."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 CANCEL_S = 5.0
-"""How long an interrupted call may take to end."""
+"""How long to wait for an interrupted call to be cancelled."""
 
 
 def _answered(
     call: Callable[Concatenate[Client, P], Coroutine[Any, Any, R]],
 ) -> Callable[Concatenate[SyncClient, P], R]:
-    """Return the method that waits for `call`'s answer."""
+    """Wrap an async method as a blocking method."""
 
     @functools.wraps(call)
     def method(self: SyncClient, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -37,7 +37,7 @@ def _answered(
 def _iterated(
     call: Callable[Concatenate[Client, P], AsyncGenerator[R, None]],
 ) -> Callable[Concatenate[SyncClient, P], Iterator[R]]:
-    """Return the method that waits for each of `call`'s items in turn."""
+    """Wrap an async generator method as a blocking iterator method."""
 
     @functools.wraps(call)
     def method(self: SyncClient, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[R]:
@@ -56,17 +56,17 @@ def _iterated(
 
 
 class SyncClient:
-    """Every method of `Client`, blocking; async iterators become iterators.
+    """Blocking version of `Client`, with the same methods. Async iterators become iterators.
 
     with SyncClient.connect() as client:
         for node in client.nodes().nodes:
             print(node.description.hostname)
 
-    It may be used by several threads. Close it: it owns a thread and a connection.
+    It is thread-safe. Close it after use, because it owns a thread and a connection.
     """
 
     def __init__(self) -> None:
-        """Start the thread; `connect` makes a client that can be used."""
+        """Start the event loop thread. Use `connect` to get a usable client."""
         self._client: Client | None = None
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(
@@ -78,7 +78,7 @@ class SyncClient:
     def connect(
         cls, address: str | None = None, *, identity: NodeIdentity | Path | None = None
     ) -> Self:
-        """Return a client that is connected; see `Client.connect`."""
+        """Connect to a swarm and return the client; see `Client.connect`."""
         client = cls()
         try:
             client._client = client.run(Client.connect(address, identity=identity))
@@ -93,14 +93,14 @@ class SyncClient:
 
     @property
     def client(self) -> Client:
-        """The async client; it lives on the private thread's loop."""
-        assert self._client is not None, "SyncClient.connect() makes one that is connected"
+        """The async client, which belongs to the private thread's event loop."""
+        assert self._client is not None, "not connected; use SyncClient.connect()"
         return self._client
 
     def run(self, awaitable: Awaitable[R]) -> R:
-        """Return what `awaitable` gives, computed on the client's thread.
+        """Run `awaitable` on the client's thread and return its result.
 
-        Interrupted (Ctrl-C), it is cancelled there before the interruption goes on.
+        On Ctrl-C, it is cancelled before the KeyboardInterrupt propagates.
         """
         over = threading.Event()
 
@@ -119,7 +119,7 @@ class SyncClient:
             raise
 
     def close(self) -> None:
-        """End every call under way, the connection and the thread. May be called twice."""
+        """Cancel all calls in flight, close the connection and stop the thread. Idempotent."""
         if self.closed:
             return
         self.run(self._wind_up())

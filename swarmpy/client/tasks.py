@@ -1,4 +1,4 @@
-"""Tasks: what runs where, and why something does not."""
+"""Client methods for tasks, scheduling explanations and events."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from swarmpy.pb.objects_pb2 import Event, Task
 
 
 class TaskCalls(Calls):
-    """A task is named by its id, a unique prefix of it, or `service.slot`."""
+    """A task is referenced by ID, unique ID prefix or `service.slot`."""
 
     async def tasks(
         self, *, service: str = "", node: str = "", stack: str = "", ended: bool = False
     ) -> list[Task]:
-        """Return the tasks of a service, node or stack, or all; `ended` adds the history."""
+        """List all tasks, or those of a service, node or stack. `ended` adds terminated tasks."""
         request = ListTasksRequest(service=service, node=node, stack=stack, all=ended)
         answer = await self._connection.read(lambda c: c.ListTasks, request)
         return list(answer.tasks)
@@ -34,7 +34,7 @@ class TaskCalls(Calls):
         return await self._connection.read(lambda c: c.GetTask, GetTaskRequest(task=ref))
 
     async def remove_task(self, ref: str, *, stop_grace_s: float = 0) -> None:
-        """Stop a task and forget it; its service puts another in its place while it wants one.
+        """Stop and remove a task. Its service replaces it if the slot is still needed.
 
         A `stop_grace_s` other than 0 overrides the grace period of its containers, unless the task
         is already stopping.
@@ -43,19 +43,19 @@ class TaskCalls(Calls):
         await self._connection.write(lambda c: c.RemoveTask, request)
 
     async def measure_tasks(self, task_ids: Sequence[str] = ()) -> list[TaskUse]:
-        """Return what running tasks use now, all of them unless some are named.
+        """Return the current resource usage of the given tasks, or of all running tasks.
 
-        It takes some seconds. Tasks that cannot be measured are left out.
+        This takes a few seconds. Tasks that cannot be measured are omitted.
         """
         request = MeasureTasksRequest(task_ids=task_ids)
         return list((await self._connection.read(lambda c: c.MeasureTasks, request)).uses)
 
     async def explain(self, ref: str) -> Explanation:
-        """Return why a service's tasks, or one task, are where they are, or nowhere."""
+        """Explain why a task, or each task of a service, is on its node or is unschedulable."""
         return await self._connection.read(lambda c: c.Explain, ExplainRequest(target=ref))
 
     async def events(self, ref: str = "") -> list[Event]:
-        """Return what happened to one object, or to all, oldest first."""
+        """List the events of one object, or of all objects, oldest first."""
         request = ListEventsRequest(object=ref)
         answer = await self._connection.read(lambda c: c.ListEvents, request)
         return list(answer.events)

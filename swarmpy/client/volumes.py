@@ -1,4 +1,4 @@
-"""Volumes: data that outlives the tasks that use it."""
+"""Client methods for volumes."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from swarmpy.pb.specs_pb2 import VolumeSpec
 
 
 class VolumeCalls(Calls):
-    """Each is named by its id, a unique prefix of it, or its name."""
+    """A volume is referenced by ID, unique ID prefix or name."""
 
     async def create_volume(self, spec: VolumeSpec) -> Volume:
-        """Declare a volume; it is made when the first task needs it. Raises AlreadyExists."""
+        """Create a volume, provisioned when the first task needs it. Raises AlreadyExists."""
         request = CreateVolumeRequest(spec=spec)
         return await self._connection.write(lambda c: c.CreateVolume, request)
 
     async def volumes(self, *, node: str = "", stack: str = "") -> list[VolumeSummary]:
-        """Return the volumes, with who uses them; of one node or one stack if given."""
+        """List all volumes, or those of one node or stack, with their users."""
         request = ListVolumesRequest(node=node, stack=stack)
         return list((await self._connection.read(lambda c: c.ListVolumes, request)).volumes)
 
     async def volume(self, ref: str) -> VolumeSummary:
-        """Return one volume, with who uses it. Raises NotFound."""
+        """Return one volume with its users. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetVolume, GetVolumeRequest(volume=ref))
 
     async def reattach_volume(self, ref: str, node: str) -> Volume:
@@ -43,12 +43,13 @@ class VolumeCalls(Calls):
         return await self._connection.write(lambda c: c.ReattachVolume, request)
 
     async def remove_volume(self, ref: str, *, force: bool = False) -> None:
-        """Remove a volume and the data in it; a node that is down does so when it is back.
+        """Remove a volume and its data. A node that is down deletes the data when it returns.
 
-        With `force` also one that is used, unless a task runs with it: tasks begin anew.
+        With `force`, a volume that is in use is removed too, unless a running task has it mounted.
+        Its tasks then start with an empty volume.
 
         Raises:
-            InUse: somebody uses it.
+            InUse: the volume is in use.
         """
         request = RemoveVolumeRequest(volume=ref, force=force)
         await self._connection.write(lambda c: c.RemoveVolume, request)

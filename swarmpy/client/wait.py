@@ -1,4 +1,4 @@
-"""Waits until services are what was asked of them. It watches; it never polls."""
+"""Waits for services to converge or be removed, using a watch instead of polling."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service
 from swarmpy.pb.types_pb2 import TaskState
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse
-"""What to wait for: the answer to the call that asked for it, or a service or stack as read."""
+"""The target of a wait: a service, or the response of a call that deploys or gets a stack."""
 
 WAIT_S = 600.0
-"""Default limit of a wait: a large image over a slow line."""
+"""Default timeout; long enough to pull a large image over a slow link."""
 UNPLACED_S = 10.0
-"""So long nothing may move for want of a node: longer than a node needs to come back."""
+"""How long tasks may stay unschedulable; longer than a node needs to come back."""
 STEADY_S = 0.5
-"""So long it must stay as asked: a command that ends at once is seen to end."""
+"""How long the converged state must hold, so that a command that exits at once is noticed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How long a wait waits, in seconds."""
+    """The time limits of a wait, in seconds."""
 
     timeout_s: float = WAIT_S
     unplaced_s: float = UNPLACED_S
@@ -47,7 +47,7 @@ class Limits:
 
 
 class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
-    """Waiting, on top of watching."""
+    """Wait methods, built on `watch`."""
 
     async def wait(
         self,
@@ -59,25 +59,27 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         unplaced_s: float = UNPLACED_S,
         steady_s: float = STEADY_S,
     ) -> AsyncGenerator[Progress, None]:
-        """Yield how it stands whenever that changes; end when all of it is as asked.
+        """Yield the progress whenever it changes, until every service has converged.
 
-        Give the answer to the call that asked for it, or name a service or a stack.
+        Pass the response of the call that made the change, or name a service or a stack.
 
-        As asked: every task of the newest spec runs (of a job: has completed) and stayed so
-        for `steady_s`, ports are allocated, no task of an older spec is left, no rollout is
-        under way.
+        A service has converged when every task of its newest spec has been running (for a job:
+        completed) for `steady_s`, its ports are allocated, no task of an older spec remains, and no
+        rollout is in progress.
 
         Raises:
-            CannotBePlaced: for `unplaced_s` nothing moved for want of a node or a port.
-            Unhealthy: a task fails again and again, or a rollout has stopped.
-            RolledBack: an update failed and was undone.
-            TimedOut: after `timeout_s` it is still not as asked.
-            NotFound: it was removed meanwhile.
+            CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
+            Unhealthy: a task fails repeatedly, or a rollout is paused.
+            RolledBack: an update failed and was rolled back.
+            TimedOut: the services have not converged after `timeout_s`.
+            NotFound: a service was removed during the wait.
         """
         if min(timeout_s, unplaced_s, steady_s) < 0:
-            raise InvalidInput("a wait cannot take less than no time")
+            raise InvalidInput("timeout_s, unplaced_s and steady_s must not be negative")
         if (asked is not None) + bool(service) + bool(stack) != 1:
-            raise InvalidInput("a wait is for one thing: an answer, a service or a stack")
+            raise InvalidInput(
+                "specify exactly one of a response, a service or a stack to wait for"
+            )
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
         subject = _Subject(asked)
@@ -97,7 +99,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         unplaced_s: float = UNPLACED_S,
         steady_s: float = STEADY_S,
     ) -> Progress:
-        """Return the last progress of `wait`, once it is done. Raises what `wait` raises."""
+        """Wait for convergence and return the final progress. Raises the same errors as `wait`."""
         last = Progress(())
         waiting = self.wait(
             asked,
@@ -108,7 +110,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             steady_s=steady_s,
         )
         async with aclosing(waiting) as snapshots:
-            async for last in snapshots:  # noqa: B007  the last one is the answer
+            async for last in snapshots:  # noqa: B007  # only the last value is needed
                 pass
         return last
 
@@ -119,7 +121,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         stacks: Iterable[str] = (),
         timeout_s: float = WAIT_S,
     ) -> None:
-        """Return once no service of these, by name or id, and no stack is left. Raises TimedOut."""
+        """Wait until these services (by name or ID) and stacks are removed. Raises TimedOut."""
         waited, named = set(services), set(stacks)
         picture, left = Picture(), sorted(waited | named)
         watch = self.watch(("services", "stacks"))
@@ -134,13 +136,13 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                         return
         except TimeoutError:
             raise TimedOut(
-                f"after {timeout_s:g} s tasks are still ending: {', '.join(left)}",
-                remedy="it goes on without you: swarmpy service ls",
+                f"timed out after {timeout_s:g} s waiting for the removal of {', '.join(left)}",
+                remedy="the removal continues in the background; check with swarmpy service ls",
             ) from None
 
 
 class _Subject:
-    """What is waited for, as it was when the wait began."""
+    """The services to wait for, as they were when the wait began."""
 
     def __init__(self, asked: Asked) -> None:
         alone = isinstance(asked, Service)
@@ -156,17 +158,17 @@ class _Subject:
         assert alone or self.stack, "a stack has a name"
 
     def caught_up(self, picture: Picture) -> bool:
-        """Whether the watched manager knows what was asked; a follower may be behind."""
+        """Return whether the watch has reached the requested change; a follower may lag."""
         return picture.index >= self._version
 
     def progress(self, picture: Picture) -> Progress:
-        """Raises NotFound when a service that was asked for is gone."""
+        """Return the current progress. Raises NotFound if one of the services was removed."""
         return Progress(tuple(self._one(asked, picture) for asked in self._services.values()))
 
     def _one(self, asked: Service, picture: Picture) -> ServiceProgress:
         service = picture.services.get(asked.id)
         if service is None or service.removing:
-            raise NotFound(f"the service {asked.spec.name!r} was removed meanwhile")
+            raise NotFound(f"service {asked.spec.name!r} was removed during the wait")
         return service_progress(
             service,
             picture,
@@ -206,9 +208,9 @@ async def _waiting(
 
 
 async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None:
-    """Return what the watch says next, or None at the loop's time `until`.
+    """Return the next changes, or None at event loop time `until`.
 
-    After None the watch is over; every deadline of a wait ends it, so that is well.
+    A timeout closes the watch. That is acceptable because every deadline also ends the wait.
     """
     try:
         async with asyncio.timeout_at(until):
@@ -221,39 +223,42 @@ def _raise_if_failed(progress: Progress) -> None:
     for service in progress.services:
         if service.undone:
             raise RolledBack(
-                f"the update of {service.name} failed and was undone: {service.rollout_message}",
-                remedy=f"swarmpy service ps {service.name} shows why; mend the spec, update again",
+                f"the update of {service.name} failed and was rolled back: "
+                f"{service.rollout_message}",
+                remedy=f"see swarmpy service ps {service.name} for the cause, then fix the spec "
+                "and update again",
             )
         if service.rollout == ROLLOUT_STATE_PAUSED:
             raise Unhealthy(
-                f"the update of {service.name} has stopped: {service.rollout_message}",
-                remedy=f"swarmpy service resume {service.name} goes on, swarmpy service rollback "
-                f"{service.name} returns; or update it to a spec that runs",
+                f"the update of {service.name} is paused: {service.rollout_message}",
+                remedy=f"continue with swarmpy service resume {service.name}, revert with swarmpy "
+                f"service rollback {service.name}, or update to a working spec",
             )
         if service.failing:
             raise Unhealthy(
-                f"{service.name} does not stay up: {service.failing}",
-                remedy=f"swarmpy service ps {service.name} shows every try, "
-                f"swarmpy service logs {service.name} what its tasks said",
+                f"{service.name} is unhealthy: {service.failing}",
+                remedy=f"see swarmpy service ps {service.name} for each attempt, and swarmpy "
+                f"service logs {service.name} for the output",
             )
 
 
 def _why_not(progress: Progress | None, limits: Limits) -> SwarmPyError:
     if progress is None:
         return TimedOut(
-            f"no manager has said how it stands within {limits.timeout_s:g} s",
-            remedy="swarmpy doctor shows who answers",
+            f"no manager reported the current state within {limits.timeout_s:g} s",
+            remedy="check the managers with swarmpy doctor",
         )
     behind = next(service for service in progress.services if not service.done)
     if progress.unplaced:
         return CannotBePlaced(
             f"{progress.unplaced}",
-            remedy=f"swarmpy why {behind.name} shows what each node lacks",
+            remedy=f"swarmpy why {behind.name} shows why each node is unsuitable",
         )
     return TimedOut(
-        f"after {limits.timeout_s:g} s {progress.running} of {progress.wanted} tasks run"
-        f"{_current(behind)}",
-        remedy=f"it goes on without you: swarmpy service ps {behind.name}; --timeout waits longer",
+        f"timed out after {limits.timeout_s:g} s with {progress.running} of "
+        f"{progress.wanted} tasks running{_current(behind)}",
+        remedy="the operation continues in the background; check with swarmpy service ps "
+        f"{behind.name}, or wait longer with --timeout",
     )
 
 
@@ -262,4 +267,4 @@ def _current(behind: ServiceProgress) -> str:
         if not task.served:
             state = TaskState.Name(task.state).removeprefix("TASK_STATE_").lower()
             return f"; {task.name} is {state}" + (f": {task.reason}" if task.reason else "")
-    return f"; {behind.name} is not there yet"
+    return f"; {behind.name} has not converged yet"

@@ -23,7 +23,7 @@ def control() -> FakeControl:
 
 @pytest.fixture
 def run(control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
-    """Run `swarmpy` with these words against a fake swarm."""
+    """Return a function that runs `swarmpy` with the given arguments against a fake swarm."""
     with served(control, tmp_path / "s.sock") as address:
         monkeypatch.setenv("SWARMPY_HOST", address)
         monkeypatch.delenv("SWARMPY_DEBUG", raising=False)

@@ -9,7 +9,7 @@ from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 
 
-def test_flags_say_what_it_is(run: Run, control: FakeControl) -> None:
+def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
     done = run(
         "balancer", "create", "front", "-s", "app=web", "-s", "color=blue", "-p", "8080@80:http",
         "-p", "auto@53:5353/udp", "-p", "132/sctp", "--network", "back:site", "--dns",
@@ -27,7 +27,7 @@ def test_flags_say_what_it_is(run: Run, control: FakeControl) -> None:
     assert "8080@80:http, 53:5353/udp, 132/sctp" in run("balancer", "ls").stdout
 
 
-def test_blue_becomes_green(run: Run, control: FakeControl) -> None:
+def test_select_replaces_the_selector(run: Run, control: FakeControl) -> None:
     run("balancer", "create", "front", "-s", "color=blue", "-p", "80")
     done = run("balancer", "select", "front", "color=green")
     assert done.stdout == "front: 2 tasks\n"
@@ -37,7 +37,7 @@ def test_blue_becomes_green(run: Run, control: FakeControl) -> None:
     assert run("balancer", "inspect", "front").exit_code == 1
 
 
-def test_a_few_connections_go_to_the_new_version(run: Run, control: FakeControl) -> None:
+def test_weights_are_set_replaced_and_cleared(run: Run, control: FakeControl) -> None:
     run("balancer", "create", "front", "-s", "app=web", "--weight", "version=a=b:9")
     (row,) = control.rows["load_balancers"].values()
     assert [(one.label, one.value, one.weight) for one in row.spec.weights] == [
@@ -52,11 +52,11 @@ def test_a_few_connections_go_to_the_new_version(run: Run, control: FakeControl)
     assert not row.spec.weights
     wrong = run("balancer", "weigh", "front", "version=2")
     assert wrong.exit_code == 2
-    assert "is not a weight; write version=2:10" in wrong.output
+    assert "invalid weight 'version=2': expected a value such as version=2:10" in wrong.output
 
 
 @pytest.mark.parametrize("port", ["http", "80:", "a@80", "80/dccp"])
-def test_a_port_that_is_none_is_refused(run: Run, port: str) -> None:
+def test_an_invalid_port_is_rejected(run: Run, port: str) -> None:
     done = run("balancer", "create", "front", "-p", port)
     assert done.exit_code == 2
-    assert "is not a port" in done.output
+    assert "invalid port" in done.output

@@ -14,7 +14,7 @@ def only(control: FakeControl) -> CronJob:
     return row
 
 
-def test_create_makes_the_spec_that_its_words_say(run: Run, control: FakeControl) -> None:
+def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
     said = run(
         "cronjob", "create", "30 3 * * *", "backup:2", "--name", "nightly",
         "--time-zone", "Europe/Berlin", "--concurrency", "forbid", "--starting-deadline", "5m",
@@ -34,7 +34,7 @@ def test_create_makes_the_spec_that_its_words_say(run: Run, control: FakeControl
     assert list(job.task.containers[0].args) == ["dump", "all"]
 
 
-def test_a_cron_job_changes_as_given(run: Run, control: FakeControl) -> None:
+def test_update_applies_the_given_flags(run: Run, control: FakeControl) -> None:
     assert run("cronjob", "create", "@hourly", "backup:2", "--suspend", "-e", "A=1").exit_code == 0
     assert only(control).spec.suspend
     said = run(
@@ -58,13 +58,13 @@ def test_a_cron_job_is_suspended_resumed_run_and_removed(run: Run, control: Fake
     assert not only(control).spec.suspend
     assert run("cronjob", "run", "backup", "--detach").exit_code == 0
     listed = run("cronjob", "runs", "backup").stdout
-    assert "by hand" in listed
+    assert "manual" in listed
     assert "waiting" in listed
     run("cronjob", "rm", "backup")
     assert not control.rows["cron_jobs"]
 
 
-def test_a_policy_that_there_is_not_is_named(run: Run) -> None:
+def test_an_unknown_concurrency_policy_is_rejected(run: Run) -> None:
     said = run("cronjob", "create", "@hourly", "backup:2", "--concurrency", "skip")
     assert said.exit_code == 2
-    assert "'skip' is none of allow, forbid, replace" in said.output
+    assert "'skip' is not one of allow, forbid, replace" in said.output

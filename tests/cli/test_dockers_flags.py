@@ -1,4 +1,4 @@
-"""`swarmpy service create` and `update` understand what people type after `docker`."""
+"""`swarmpy service create` and `update` accept the flags of `docker service`."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def created(
     return spec
 
 
-def test_a_service_is_what_dockers_flags_say(created: ServiceSpec) -> None:
+def test_create_applies_docker_flags(created: ServiceSpec) -> None:
     validate_service(created)
     container = created.task.containers[0]
     assert dict(container.environment) == {"MYVAR": "myvalue", "HOME_TOWN": "Ulm", "MODE": "file"}
@@ -73,7 +73,7 @@ def test_a_service_is_what_dockers_flags_say(created: ServiceSpec) -> None:
     assert created.no_resolve_image
 
 
-def test_an_update_adds_and_takes_away(
+def test_update_adds_and_removes_entries(
     run: Run, control: FakeControl, created: ServiceSpec
 ) -> None:
     said = run("service", "update", *UPDATE.split())
@@ -96,7 +96,7 @@ def test_an_update_adds_and_takes_away(
     assert not container.read_only
 
 
-def test_no_flag_changes_nothing_by_being_left_out(run: Run, control: FakeControl) -> None:
+def test_omitted_flags_change_nothing(run: Run, control: FakeControl) -> None:
     assert run("service", "create", "demo:1", "--name", "web", "-d").exit_code == 0
     before = only_spec(control).SerializeToString(deterministic=True)
     said = run("service", "update", "web", "--env-rm", "NONE", "--ulimit-rm", "core")
@@ -106,7 +106,9 @@ def test_no_flag_changes_nothing_by_being_left_out(run: Run, control: FakeContro
     assert only_spec(control).SerializeToString(deterministic=True) == before
 
 
-def test_swap_is_beyond_memory_whichever_changes(run: Run, control: FakeControl) -> None:
+def test_swap_is_added_to_the_memory_limit_when_either_changes(
+    run: Run, control: FakeControl
+) -> None:
     def changed(*words: str) -> int:
         assert run("service", *words, "-d").exit_code == 0
         return only_spec(control).task.containers[0].host.swap_bytes >> 20
@@ -118,10 +120,10 @@ def test_swap_is_beyond_memory_whichever_changes(run: Run, control: FakeControl)
     assert changed("update", "demo", "--memory-swap", "-1") == -1
     assert changed("update", "demo", "--limit-memory", "100m") == -1
     assert changed("update", "demo", "--memory-swap", "0") == 100
-    assert "needs --limit-memory" in run("service", "create", "x", "--memory-swap", "1g").stderr
+    assert "requires --limit-memory" in run("service", "create", "x", "--memory-swap", "1g").stderr
 
 
-def test_update_returns_to_what_was_before(run: Run, control: FakeControl) -> None:
+def test_update_with_rollback_restores_the_previous_spec(run: Run, control: FakeControl) -> None:
     run("service", "create", "demo:1", "--name", "web", "-d")
     run("service", "update", "web", "--image", "demo:2", "-d")
     assert run("service", "update", "--rollback", "web", "--env", "A=1").exit_code == 2
@@ -140,7 +142,9 @@ def test_update_returns_to_what_was_before(run: Run, control: FakeControl) -> No
         (["--mount", "type=volume,source=a,target=/a,volume-driver=nfs"], "swarmpy volume create"),
     ],
 )
-def test_what_is_not_understood_is_named(run: Run, words: list[str], hint: str) -> None:
+def test_invalid_flag_values_are_rejected_with_a_hint(
+    run: Run, words: list[str], hint: str
+) -> None:
     said = run("service", "create", "demo", *words)
     assert said.exit_code == 2
     assert hint in said.stderr

@@ -1,4 +1,4 @@
-"""Lists are printed by templates and chosen by filters, as scripts for Docker do it."""
+"""Docker-style --format templates and --filter options."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ def shop(run: Run, control: FakeControl) -> Run:
     [
         ("{{.Name}}", "shop_db\nshop_web\n"),
         ("{{.Name}}: {{ .Replicas }}", "shop_db: 2/2\nshop_web: 2/2\n"),
+        ("{{.Running}}", "2/2\n2/2\n"),  # the column's former header
         (r"{{.Name}}\t{{.Mode}}", "shop_db\treplicated\nshop_web\treplicated\n"),
         (
             r"table {{.Name}}\t{{.Mode}}",
@@ -33,7 +34,7 @@ def shop(run: Run, control: FakeControl) -> Run:
         ("{{.Spec.Labels.tier}}", "back\nfront\n"),
     ],
 )
-def test_a_template_makes_a_line_of_each_row(shop: Run, template: str, printed: str) -> None:
+def test_a_template_prints_one_line_per_row(shop: Run, template: str, printed: str) -> None:
     assert shop("service", "ls", "--format", template).stdout == printed
 
 
@@ -50,13 +51,13 @@ def test_a_template_makes_a_line_of_each_row(shop: Run, template: str, printed: 
     ],
     ids=" ".join,
 )
-def test_filters_choose_rows(shop: Run, filters: list[str], names: list[str]) -> None:
+def test_filters_select_rows(shop: Run, filters: list[str], names: list[str]) -> None:
     flags = [word for text in filters for word in ("--filter", text)]
     assert shop("service", "ls", *flags, "--format", "{{.Name}}").stdout.split() == names
     assert len(shop("service", "ls", "-q", *flags).stdout.split()) == len(names)
 
 
-def test_tasks_are_chosen_by_what_is_wanted_of_them(shop: Run) -> None:
+def test_tasks_are_filtered_by_desired_state(shop: Run) -> None:
     ps = ("service", "ps", "shop_web", "--no-trunc", "--format", "{{.Name}} {{.DesiredState}}")
     assert shop(*ps, "-f", "desired-state=running").stdout.splitlines() == [
         "shop_web.1 running",
@@ -65,7 +66,7 @@ def test_tasks_are_chosen_by_what_is_wanted_of_them(shop: Run) -> None:
     assert shop(*ps, "-f", "desired-state=shutdown").stdout == ""
 
 
-def test_one_object_is_printed_by_a_template_too(shop: Run) -> None:
+def test_inspect_accepts_a_template(shop: Run) -> None:
     said = shop("service", "inspect", "--format", "{{.Spec.Name}}", "shop_web")
     assert said.stdout == "shop_web\n"
     labels = shop("service", "inspect", "-f", "{{json .Spec.Labels}}", "shop_web").stdout
@@ -76,21 +77,21 @@ def test_one_object_is_printed_by_a_template_too(shop: Run) -> None:
 @pytest.mark.parametrize(
     ("words", "hint"),
     [
-        (["--format", "csv"], "none of table, json, yaml"),
+        (["--format", "csv"], "expected table, json, yaml"),
         (["--format", "{{range .Ports}}x{{end}}"], "{{json .}}"),
-        (["--filter", "web"], "write name=web"),
-        (["--filter", "colour=red"], "the columns are id, name, mode"),
+        (["--filter", "web"], "such as name=web"),
+        (["--filter", "colour=red"], "expected one of id, name, mode"),
     ],
 )
-def test_what_is_not_understood_is_a_usage_error(shop: Run, words: list[str], hint: str) -> None:
+def test_an_invalid_format_or_filter_is_a_usage_error(
+    shop: Run, words: list[str], hint: str
+) -> None:
     said = shop("service", "ls", *words)
     assert said.exit_code == 2
     assert hint in said.stderr
 
 
-def test_docker_swarms_own_commands_are_where_docker_has_them(
-    run: Run, control: FakeControl
-) -> None:
+def test_docker_swarm_subcommands_are_accepted(run: Run, control: FakeControl) -> None:
     first = run("swarm", "join-token", "-q", "worker").stdout
     assert first.startswith("SWMPY-1-")
     assert "swarmpy join" in run("swarm", "join-token", "--rotate", "worker").stdout

@@ -1,4 +1,4 @@
-"""Routes of HTTP requests from the command line."""
+"""`swarmpy ingress`."""
 
 from __future__ import annotations
 
@@ -11,25 +11,23 @@ from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 
 
-def test_routes_say_what_they_want_and_where_they_lead(run: Run) -> None:
+def test_ls_shows_matches_backends_and_problems(run: Run) -> None:
     said = run("ingress", "ls")
     assert said.exit_code == 0
-    for word in ("shop_web", "shop.example, path /cart", "shop_web:80", "leads nowhere"):
+    for word in ("shop_web", "shop.example, path /cart", "shop_web:80", "no backends"):
         assert word in said.stdout
     assert run("ingress", "ls", "-q").stdout == "r1\n"
     assert "troubles" in run("ingress", "inspect", "shop_web").stdout
     assert run("ingress", "inspect", "nothing").exit_code == 1
 
 
-def test_explain_says_which_route_and_which_tasks_with_their_scores(
-    run: Run, control: FakeControl
-) -> None:
+def test_explain_shows_the_route_and_its_tasks_with_scores(run: Run, control: FakeControl) -> None:
     said = run("ingress", "explain", "shop.example/cart/1").stdout
     assert said.splitlines() == [
         "route shop_web takes it, because of shop.example, path /cart; 1 task may answer",
         "",
         "shop_web:80 (100%)",
-        "  shop_web.1  not asked yet",
+        "  shop_web.1  no requests yet",
     ]
     control.requests = 1
     said = run("ingress", "explain", "shop.example/cart/1").stdout

@@ -1,4 +1,4 @@
-"""Keys and backups at the command line: shown once, asked for, never in an argument."""
+"""Keys and backups: keys are shown once, prompted for, and never passed as arguments."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 
 
-def test_gossips_pace_can_be_changed(run: Run, control: FakeControl) -> None:
+def test_the_gossip_profile_can_be_changed(run: Run, control: FakeControl) -> None:
     said = run("cluster", "update", "--gossip-profile", "wan")
     assert said.exit_code == 0, said.output
     assert 'gossip_profile: "wan"' in said.stdout
@@ -28,7 +28,7 @@ def test_autolock_is_turned_on_with_its_key_and_off_again(run: Run, control: Fak
     assert UNLOCK_KEY.parse(key)
     assert key in on.stdout
     again = run("cluster", "update", "--autolock").stdout
-    assert "was on already" in again
+    assert "already on" in again
     assert key in again
     assert "autolock is off" in run("cluster", "update", "--no-autolock").stdout
     assert run("cluster", "update").exit_code == 2
@@ -58,7 +58,7 @@ def test_the_unlock_key_is_shown_and_rotated(run: Run, control: FakeControl) -> 
     ],
     ids=["rotated", "turned on"],
 )
-def test_a_key_that_may_have_been_taken_is_told(
+def test_the_new_key_is_shown_when_the_outcome_is_unknown(
     run: Run, control: FakeControl, method: str, words: tuple[str, ...]
 ) -> None:
     control.failures[method] = [OutcomeUnknown("the leader went away")]
@@ -76,10 +76,10 @@ def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path
     assert ClosedBackup("b", file.read_bytes()).open(key).index == 7
     again = run("backup", str(file))
     assert again.exit_code == 6
-    assert "exists already" in again.stderr
-    (tmp_path / "c.new").write_text("somebody's")
+    assert "already exists" in again.stderr
+    (tmp_path / "c.new").write_text("unrelated")
     assert run("backup", str(tmp_path / "c")).exit_code == 6
-    assert (tmp_path / "c.new").read_text() == "somebody's"
+    assert (tmp_path / "c.new").read_text() == "unrelated"
 
 
 def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> None:
@@ -93,16 +93,16 @@ def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("words", "stdin", "why"),
     [
-        (["backup", "{tmp}/no/such/b"], None, "is no directory"),
+        (["backup", "{tmp}/no/such/b"], None, "is not a directory"),
         (["backup", "{tmp}/b", "--passphrase"], "short\n", "expected 8 to 1024"),
-        (["backup", "{tmp}/b", "--passphrase"], "", "no passphrase of the backup was given"),
+        (["backup", "{tmp}/b", "--passphrase"], "", "no backup passphrase was given"),
         (["restore", "{tmp}/b"], None, "No such file"),
         (["restore", "{tmp}"], None, "Is a directory"),
         (["restore", "/etc/passwd"], None, "no backup"),
     ],
     ids=["no directory", "short", "no passphrase", "no file", "a directory", "no backup"],
 )
-def test_what_cannot_be_done_is_said_and_leaves_nothing(
+def test_invalid_backup_and_restore_input_is_reported_and_leaves_no_files(
     run: Run, tmp_path: Path, words: list[str], stdin: str | None, why: str
 ) -> None:
     before = sorted(tmp_path.iterdir())
@@ -112,7 +112,7 @@ def test_what_cannot_be_done_is_said_and_leaves_nothing(
     assert sorted(tmp_path.iterdir()) == before
 
 
-def test_a_locked_manager_says_what_to_do(run: Run, control: FakeControl) -> None:
+def test_a_locked_manager_error_suggests_unlock(run: Run, control: FakeControl) -> None:
     control.failures["ListNodes"] = [Locked.node("manager")]
     said = run("node", "ls")
     assert said.exit_code == 1
@@ -123,9 +123,7 @@ def test_a_locked_manager_says_what_to_do(run: Run, control: FakeControl) -> Non
 
 
 @pytest.mark.parametrize("source", ["magic", "keyring:x"])
-def test_a_key_source_that_makes_no_sense_changes_nothing(
-    run: Run, tmp_path: Path, source: str
-) -> None:
+def test_an_invalid_key_source_changes_nothing(run: Run, tmp_path: Path, source: str) -> None:
     state_dir = tmp_path / "state"
     address = ("--advertise-addr", "127.0.0.9", "--listen-addr", "127.0.0.9")
     node = ("--state-dir", str(state_dir), "--runtime", "process", *address)
@@ -135,25 +133,23 @@ def test_a_key_source_that_makes_no_sense_changes_nothing(
     assert not state_dir.exists()
 
 
-def test_unlocking_where_no_daemon_runs_says_so(
+def test_unlock_without_a_daemon_is_an_error(
     tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/nobody.sock")
+    monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/missing.sock")
     said = run("unlock", stdin="SWMKEY-1-x\n")
     assert said.exit_code == 1
-    assert "no node daemon answers" in said.stderr
+    assert "no node daemon is listening" in said.stderr
 
 
-def test_another_machine_cannot_be_unlocked_from_here(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_remote_node_cannot_be_unlocked(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SWARMPY_HOST", "192.0.2.1:2378")
     said = run("unlock", stdin="SWMKEY-1-x\n")
     assert said.exit_code == 2
-    assert "own machine" in said.stderr
+    assert "own host" in said.stderr
 
 
-def test_a_new_cluster_is_not_forced_where_no_manager_lives(run: Run, tmp_path: Path) -> None:
+def test_force_new_cluster_requires_an_existing_node(run: Run, tmp_path: Path) -> None:
     said = run("init", "--force-new-cluster", "--state-dir", str(tmp_path / "none"))
     assert said.exit_code == 1
     assert "no node lives in" in said.stderr

@@ -1,4 +1,4 @@
-"""Every list speaks table, JSON, YAML and ids; a table in a pipe is never cut."""
+"""Every list supports table, JSON, YAML and ID output. Piped tables are never truncated."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_node_ls_marks_the_leader(stocked: Run) -> None:
     assert "beta" in lines[2]
 
 
-def test_json_keeps_numbers_and_says_enums_in_words(stocked: Run) -> None:
+def test_json_keeps_numbers_and_uses_enum_names(stocked: Run) -> None:
     services = json.loads(stocked("service", "ls", "--format", "json").stdout)
     service = next(one for one in services if one["spec"]["name"] == "web")
     assert service["spec"]["replicated"]["replicas"] == 1
@@ -84,7 +84,7 @@ def test_a_secret_is_listed_without_its_content(stocked: Run) -> None:
     assert "hush" not in stocked("secret", "ls", "--format", "json").stdout
 
 
-def test_service_ps_groups_what_a_task_replaced_under_it(
+def test_service_ps_groups_replaced_tasks_under_their_successor(
     stocked: Run, control: FakeControl
 ) -> None:
     stocked("service", "update", "web", "--image", "newer", "--detach")
@@ -96,24 +96,24 @@ def test_service_ps_groups_what_a_task_replaced_under_it(
     assert stocked("stack", "ps", "shop").stdout.splitlines() == lines
 
 
-def test_service_ps_says_why_a_task_waits(stocked: Run) -> None:
+def test_service_ps_shows_why_a_task_is_pending(stocked: Run) -> None:
     stocked("service", "create", "demo", "--name", "big", "-l",
             "fake=pending: needs 64.0 cpus", "--detach")  # fmt: skip
     assert "needs 64.0 cpus" in stocked("service", "ps", "big").stdout
 
 
-def test_of_a_task_whose_node_is_down_it_says_so(stocked: Run, control: FakeControl) -> None:
+def test_service_ps_marks_tasks_on_a_down_node(stocked: Run, control: FakeControl) -> None:
     for node in control.rows["nodes"].values():
         node.status.state = NODE_STATE_DOWN
-    assert "is down: this is what it said last" in stocked("service", "ps", "web").stdout
+    assert "is down; showing the last reported state" in stocked("service", "ps", "web").stdout
 
 
-def test_a_paused_update_is_seen_in_lists(stocked: Run, control: FakeControl) -> None:
+def test_lists_show_a_paused_update(stocked: Run, control: FakeControl) -> None:
     assert stocked("service", "pause", "web").exit_code == 0
     assert "1/1 (updates paused)" in stocked("service", "ls").stdout
-    assert "older version" not in stocked("service", "ps", "web").stdout
+    assert "outdated" not in stocked("service", "ps", "web").stdout
     control.find("services", "web").spec_version += 1
-    why = "of an older version: somebody paused its updates"
+    why = "outdated: somebody paused its updates"
     assert why in stocked("service", "ps", "web").stdout
 
 
@@ -132,7 +132,7 @@ def test_inspect_prints_yaml_or_json(stocked: Run, words: list[str]) -> None:
     assert as_yaml["id"]
 
 
-def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl) -> None:
+def test_network_inspect_shows_attached_tasks(stocked: Run, control: FakeControl) -> None:
     network = next(row for row in control.rows["networks"].values() if row.spec.name == "back")
     node = next(iter(control.rows["nodes"].values()))
     node.description.encryption = "WireGuard in the kernel"
@@ -155,7 +155,7 @@ def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl
     ]
 
 
-def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
+def test_network_create_applies_flags_and_inspect_shows_them(run: Run) -> None:
     made = run("network", "create", "lan", "--opt", "mtu=1400", "-o", "encrypted=false")
     assert made.exit_code == 0, made.output
     shown = yaml.safe_load(run("network", "inspect", "lan").stdout)
@@ -163,7 +163,7 @@ def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
     assert shown["attached"] == []
     by_id = run("network", "inspect", made.stdout.strip()[:6])
     assert yaml.safe_load(by_id.stdout) == shown
-    assert "no network has a name or an id" in run("network", "inspect", "nowhere").output
+    assert "no network has a name or an ID" in run("network", "inspect", "nowhere").output
     assert run("network", "create", "six", "--subnet", "fd00:5::/64", "--ipv6").exit_code == 0
     six = yaml.safe_load(run("network", "inspect", "six").stdout)["spec"]
     assert (six["ipv6"], six["ipv6_subnet"], six["subnet"]) == (True, "fd00:5::/64", "")
@@ -172,7 +172,7 @@ def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
     assert "expected encrypted=true|false" in run("network", "create", "x", "-o", "fast=1").output
 
 
-def test_networks_are_made_with_docker_s_words(run: Run) -> None:
+def test_network_create_accepts_docker_options(run: Run) -> None:
     mtu = "com.docker.network.driver.mtu=1300"
     assert run("net", "create", "wan", "-d", "overlay", "-o", "encrypted", "-o", mtu).exit_code == 0
     wan = yaml.safe_load(run("net", "inspect", "wan").stdout)["spec"]

@@ -1,4 +1,4 @@
-"""Joining, leaving and looking after machines: the daemon is asked for exactly what was typed."""
+"""Node lifecycle and management commands pass their flags to the daemon or the API."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_init_starts_the_daemon_and_shows_how_to_join(
     assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in said.stdout
 
 
-def test_init_in_the_foreground_becomes_the_daemon(asked: Asked, tmp_path: Path) -> None:
+def test_init_in_the_foreground_runs_the_daemon_in_process(asked: Asked, tmp_path: Path) -> None:
     said = invoke("init", "--foreground", "--state-dir", str(tmp_path), "--cluster-port", "9377")
     assert said.exit_code == 0, said.output
     assert [call[0] for call in asked] == ["prepare_first", "run_foreground"]
@@ -92,12 +92,12 @@ def test_init_in_the_foreground_becomes_the_daemon(asked: Asked, tmp_path: Path)
     [["--advertise-addr", "nowhere"], ["--runtime", "magic"], ["--api-port", "0"]],
     ids=lambda flags: flags[0],
 )
-def test_init_refuses_settings_that_cannot_work(asked: Asked, flags: list[str]) -> None:
+def test_init_rejects_invalid_settings(asked: Asked, flags: list[str]) -> None:
     assert invoke("init", *flags).exit_code == 2
     assert not asked
 
 
-def test_a_node_starts_again_as_it_was(
+def test_start_uses_the_saved_settings(
     asked: Asked, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(LocalClient, "status", lambda _: GetStatusResponse(ready=True))
@@ -110,7 +110,7 @@ def test_a_node_starts_again_as_it_was(
     assert asked == [("start", settings)]
 
 
-def test_join_hands_on_address_and_token(asked: Asked, tmp_path: Path) -> None:
+def test_join_passes_the_address_and_token(asked: Asked, tmp_path: Path) -> None:
     said = invoke("join", "192.0.2.1", "--token", "SWMPY-1-x", "--state-dir", str(tmp_path))
     assert said.exit_code == 0, said.output
     [(_, settings, address, token, _), started] = asked
@@ -143,7 +143,7 @@ def put_identity(directory: Path, role: NodeRole.ValueType) -> None:
     (directory / "node.pem").write_bytes(b"".join(parts))
 
 
-def test_a_worker_leaves_and_a_manager_is_asked_to_mean_it(asked: Asked, tmp_path: Path) -> None:
+def test_leave_requires_force_on_a_manager(asked: Asked, tmp_path: Path) -> None:
     put_identity(tmp_path, NODE_ROLE_MANAGER)
     said = invoke("leave", "--state-dir", str(tmp_path))
     assert said.exit_code == 1
@@ -155,7 +155,7 @@ def test_a_worker_leaves_and_a_manager_is_asked_to_mean_it(asked: Asked, tmp_pat
     assert [call[0] for call in asked] == ["leave", "leave"]
 
 
-def test_doctor_names_the_remedy_and_fails_when_something_is_wrong(
+def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     findings = [
@@ -174,7 +174,7 @@ def test_doctor_names_the_remedy_and_fails_when_something_is_wrong(
     assert invoke("doctor", "--state-dir", str(tmp_path)).exit_code == 0
 
 
-def test_dev_asks_for_the_swarm_that_was_typed(asked: Asked) -> None:
+def test_dev_passes_its_flags(asked: Asked) -> None:
     assert invoke("dev", "--managers", "1", "--workers", "4", "--once").exit_code == 0
     [(name, wanted, _)] = asked
     assert name == "dev"
@@ -191,7 +191,7 @@ def test_a_token_is_shown_with_the_command_that_uses_it(run: Run, control: FakeC
     assert run("token", "create", "--role", "king").exit_code == 2
 
 
-def test_nodes_are_drained_labelled_promoted_and_forgotten(run: Run, control: FakeControl) -> None:
+def test_nodes_are_drained_labelled_promoted_and_removed(run: Run, control: FakeControl) -> None:
     assert run("node", "drain", "beta").exit_code == 0
     beta = control.find("nodes", "beta")
     assert beta.spec.availability == AVAILABILITY_DRAIN
@@ -228,11 +228,11 @@ def test_nodes_are_drained_labelled_promoted_and_forgotten(run: Run, control: Fa
     assert len(control.rows["nodes"]) == 1
 
 
-def test_tasks_are_rebalanced_when_asked(run: Run, control: FakeControl) -> None:
-    assert "nothing would be spread better" in run("rebalance", "--dry-run").stdout
+def test_rebalance_moves_tasks(run: Run, control: FakeControl) -> None:
+    assert "no move would improve the balance" in run("rebalance", "--dry-run").stdout
     moved = run("rebalance", "--most", "5").stdout
     assert "TO" in moved
-    assert "as fast as their services allow" in moved
+    assert "as fast as their disruption budgets allow" in moved
     assert run("cluster", "update", "--rebalance", "--rebalance-moves", "3").exit_code == 0
     assert control.cluster.spec.rebalance.automatic
     assert control.cluster.spec.rebalance.moves_at_once == 3
@@ -240,7 +240,7 @@ def test_tasks_are_rebalanced_when_asked(run: Run, control: FakeControl) -> None
     assert not control.cluster.spec.rebalance.automatic
 
 
-def test_a_node_with_data_that_cannot_move_is_drained_only_when_somebody_says_so(
+def test_draining_a_node_with_bound_volumes_requires_confirmation(
     run: Run, control: FakeControl
 ) -> None:
     beta = next(node for node in control.rows["nodes"].values() if _is(node, "beta"))
@@ -249,20 +249,20 @@ def test_a_node_with_data_that_cannot_move_is_drained_only_when_somebody_says_so
     for words in (["node", "drain", "beta"], ["node", "update", "--availability", "drain", "beta"]):
         said = run(*words)
         assert said.exit_code == 1
-        assert "volume data-db-0 is on beta alone: db-0 stops" in said.stderr
+        assert "volume data-db-0 exists only on beta: db-0 will be down" in said.stderr
         assert "swarmpy node drain --force beta" in said.stderr
     assert beta.spec.availability != AVAILABILITY_DRAIN
     assert run("node", "drain", "--force", "beta").exit_code == 0
     assert beta.spec.availability == AVAILABILITY_DRAIN
 
 
-def test_data_that_its_service_would_miss_elsewhere_is_named(
-    run: Run, control: FakeControl
-) -> None:
+def test_drain_warns_about_node_local_volumes(run: Run, control: FakeControl) -> None:
     run("service", "create", "demo", "--name", "db", "--mount", "source=data,target=/d", "--detach")
     task = next(iter(control.rows["tasks"].values()))
     said = run("node", "drain", task.node_id)
-    assert f"volume data stays on {task.node_id}: elsewhere db begins with" in said.stderr
+    assert (
+        f"volume data stays on {task.node_id}: on another node, db will start with" in said.stderr
+    )
     assert said.exit_code == 0
 
 

@@ -1,4 +1,4 @@
-"""The program itself: quick help, one clear message for an error, the documented exit codes."""
+"""The entry point: fast help, one clear message per error, and the documented exit codes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_help_imports_neither_grpc_nor_rich() -> None:
     )
     began = time.monotonic()
     subprocess.run([sys.executable, "-c", program], check=True, capture_output=True)
-    assert time.monotonic() - began < 2.0, "0.1 s alone; the bound allows for a busy machine"
+    assert time.monotonic() - began < 2.0, "0.1 s when idle; the bound allows for a busy host"
 
 
 def test_importing_swarmpy_imports_no_client() -> None:
@@ -51,7 +51,7 @@ def test_version_prints_the_version() -> None:
     assert CliRunner().invoke(app, ["version"]).stdout.strip() == swarmpy.__version__
 
 
-def test_version_may_be_asked_for_by_a_flag() -> None:
+def test_version_flag_prints_the_version() -> None:
     assert CliRunner().invoke(app, ["--version"]).stdout.strip() == swarmpy.__version__
 
 
@@ -69,7 +69,7 @@ def test_an_unknown_command_is_a_usage_error() -> None:
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_a_command_that_is_called_otherwise_here_is_named(typed: list[str], meant: str) -> None:
+def test_an_unknown_command_suggests_the_right_one(typed: list[str], meant: str) -> None:
     said = CliRunner().invoke(app, typed)
     assert said.exit_code == 2
     assert meant in said.stderr
@@ -89,7 +89,7 @@ def test_a_command_that_is_called_otherwise_here_is_named(typed: list[str], mean
     ],
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else str(value),
 )
-def test_errors_end_the_program_with_their_exit_code(
+def test_errors_set_their_exit_code(
     run: Run, control: FakeControl, error: errors.SwarmPyError, code: int
 ) -> None:
     control.failures["ListStacks"] = [error]
@@ -103,16 +103,16 @@ def test_an_error_is_one_message_and_a_hint(run: Run) -> None:
     assert said.exit_code == 1
 
 
-def test_debug_shows_where_an_error_comes_from(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_debug_mode_raises_the_error(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SWARMPY_DEBUG", "1")
     assert isinstance(run("service", "inspect", "nothing").exception, errors.NotFound)
 
 
-def test_without_a_daemon_it_says_how_to_get_one(
+def test_without_a_daemon_the_hint_suggests_init(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/none.sock")
     said = CliRunner().invoke(app, ["node", "ls"])
     assert said.exit_code == 1
-    assert said.stderr.startswith("error: no node daemon answers at")
+    assert said.stderr.startswith("error: no node daemon is listening at")
     assert "hint: swarmpy init" in said.stderr

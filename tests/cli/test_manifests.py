@@ -1,4 +1,4 @@
-"""Manifests of Kubernetes on the command line."""
+"""Kubernetes manifests on the command line."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def pods(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_objects_are_made_once_and_removed(run: Run, pods: Path) -> None:
+def test_apply_is_idempotent_and_delete_removes(run: Run, pods: Path) -> None:
     assert run("apply", "-f", str(pods)).output == "pod/a created\n"
     assert run("apply", "-R", "-f", str(pods)).output == "pod/a unchanged\npod/b created\n"
     assert run("delete", "-f", str(pods / "a.yaml")).output == "pod/a deleted\n"
@@ -35,7 +35,7 @@ def test_standard_input_and_a_namespace(run: Run, control: FakeControl) -> None:
     assert [row.spec.name for row in control.rows["services"].values()] == ["shop_a"]
 
 
-def test_a_fault_is_named_and_nothing_is_asked(run: Run, control: FakeControl) -> None:
+def test_a_validation_error_is_reported_before_any_request(run: Run, control: FakeControl) -> None:
     done = run("apply", "-f", "-", stdin=(POD % "a").replace("image", "imgae"))
     assert done.exit_code == 2
     assert "unknown key 'imgae', did you mean 'image'?" in done.output
@@ -50,7 +50,7 @@ def test_a_fault_is_named_and_nothing_is_asked(run: Run, control: FakeControl) -
         pytest.param(["-f", "{}", "-n", "a", "--set", "x"], "KEY=VALUE", id="no value"),
     ],
 )
-def test_what_cannot_be_read_is_said(run: Run, pods: Path, words: list[str], said: str) -> None:
+def test_unreadable_input_is_reported(run: Run, pods: Path, words: list[str], said: str) -> None:
     done = run("apply", *(word.format(pods) for word in words))
     assert done.exit_code == 2
     assert said in done.output

@@ -1,4 +1,4 @@
-"""Links between nodes from the command line: what gossip says, and which pairs do not meet."""
+"""`swarmpy network doctor`, and the gossip state in `swarmpy node`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def ids(control: FakeControl) -> list[str]:
     return list(control.rows["nodes"])
 
 
-def test_all_is_well_when_every_pair_answers(run: Run, control: FakeControl) -> None:
+def test_doctor_passes_when_every_pair_responds(run: Run, control: FakeControl) -> None:
     a, b = ids(control)
     control.probes = [
         NodeProbe(from_id=a, to_id=b, datagram_s=0.0012, stream_s=0.003),
@@ -28,10 +28,12 @@ def test_all_is_well_when_every_pair_answers(run: Run, control: FakeControl) -> 
     ]
     said = run("net", "doctor")
     assert said.exit_code == 0
-    assert said.stdout == ("✔ 2 of 2 ways between nodes are well; the slowest answer took 1.2 ms\n")
+    assert said.stdout == (
+        "✔ 2 of 2 paths between nodes are healthy; the slowest response took 1.2 ms\n"
+    )
 
 
-def test_broken_pairs_and_silent_nodes_are_named_and_fail_the_command(
+def test_broken_paths_and_unresponsive_nodes_fail_the_command(
     run: Run, control: FakeControl
 ) -> None:
     a, b = ids(control)
@@ -39,8 +41,8 @@ def test_broken_pairs_and_silent_nodes_are_named_and_fail_the_command(
     control.silent_ids = [b]
     said = run("net", "doctor")
     assert said.exit_code == 1
-    assert "✘ alpha → beta: datagrams (UDP) do not arrive" in said.stdout
-    assert "✘ beta did not report what it reaches" in said.stdout
+    assert "✘ alpha → beta: gossip is unreachable over UDP" in said.stdout
+    assert "✘ beta did not report its probe results" in said.stdout
     assert "open the gossip port" in said.stdout
 
 
@@ -54,16 +56,15 @@ def test_broken_pairs_and_silent_nodes_are_named_and_fail_the_command(
         ),
         (
             "tunnel",
-            "✘ alpha → beta: what encrypted networks carry does not arrive\n  → open UDP port 7949",
+            "✘ alpha → beta: encrypted network traffic does not arrive\n  → open UDP port 7949",
         ),
         (
             "clients",
-            "✘ alpha → beta: what clients of published ports send does not arrive\n"
-            "  → open UDP port 7948",
+            "✘ alpha → beta: published-port traffic does not arrive\n  → open UDP port 7948",
         ),
     ],
 )
-def test_a_port_that_is_closed_to_one_node_is_named(
+def test_a_blocked_port_is_reported(
     run: Run, control: FakeControl, purpose: str, said: str
 ) -> None:
     a, b = ids(control)
@@ -75,18 +76,18 @@ def test_a_port_that_is_closed_to_one_node_is_named(
     shown = run("net", "doctor")
     assert shown.exit_code == 1
     assert said in shown.stdout
-    assert "1 of 2 ways" in shown.stdout
+    assert "1 of 2 paths" in shown.stdout
 
 
 @pytest.mark.parametrize(
     ("mtu_bytes", "code", "said"),
     [
         (9000, 0, "✔ 2 of 2"),
-        (1400, 0, "! alpha → beta: packets of at most 1400 bytes, 9000 elsewhere"),
-        (900, 1, "✘ alpha → beta: packets of at most 900 bytes arrive"),
+        (1400, 0, "! alpha → beta: path MTU is 1400 bytes, 9000 elsewhere"),
+        (900, 1, "✘ alpha → beta: path MTU is only 900 bytes"),
     ],
 )
-def test_a_narrow_way_is_told_of_and_one_too_narrow_fails(
+def test_a_low_mtu_is_noted_and_one_below_the_minimum_fails(
     run: Run, control: FakeControl, mtu_bytes: int, code: int, said: str
 ) -> None:
     a, b = ids(control)
@@ -98,9 +99,7 @@ def test_a_narrow_way_is_told_of_and_one_too_narrow_fails(
     assert (shown.exit_code, said in shown.stdout) == (code, True)
 
 
-def test_names_and_ports_that_a_node_does_not_answer_are_told_of(
-    run: Run, control: FakeControl
-) -> None:
+def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: FakeControl) -> None:
     _, b = ids(control)
     control.rows["nodes"][b].status.closed_ports.extend(
         [
@@ -110,7 +109,7 @@ def test_names_and_ports_that_a_node_does_not_answer_are_told_of(
     )
     shown = run("net", "doctor")
     assert shown.exit_code == 1
-    assert "✘ beta: names: port 53 is in use\n  → swarmpy doctor on that node" in shown.stdout
+    assert "✘ beta: DNS: port 53 is in use\n  → run swarmpy doctor on that node" in shown.stdout
     assert "✘ beta: published port 8080/tcp: in use, too" in shown.stdout
 
 
@@ -119,19 +118,19 @@ def test_names_and_ports_that_a_node_does_not_answer_are_told_of(
     [
         pytest.param(
             PortProbe(purpose="names", address="10.1.0.254:53", about="front", error="no answer"),
-            "✘ beta: containers on network front ask 10.1.0.254:53 for names: no answer\n"
+            "✘ beta: DNS query from network front to 10.1.0.254:53: no answer\n"
             "  → open port 53 (UDP and TCP) from containers to their own node",
-            id="names",
+            id="dns",
         ),
         pytest.param(
             PortProbe(purpose="names", address="10.1.0.254:53", about="front", error="web is 1.1"),
-            "for names: web is 1.1\n  → stop what else answers for names there",
-            id="other names",
+            "10.1.0.254:53: web is 1.1\n  → stop the other DNS server",
+            id="other dns server",
         ),
         pytest.param(
             PortProbe(purpose="virtual", address="10.1.0.2:9", about="web", error="no answer"),
-            "✘ beta: containers call service web at its own address 10.1.0.2: no answer\n"
-            "  → let that node pass on",
+            "✘ beta: connection from containers to service web at virtual IP 10.1.0.2: "
+            "no answer\n  → allow that node to forward",
             id="virtual address",
         ),
         pytest.param(
@@ -141,12 +140,12 @@ def test_names_and_ports_that_a_node_does_not_answer_are_told_of(
         ),
         pytest.param(
             PortProbe(purpose="published", address="10.0.0.2:8080", error="nobody listens there"),
-            "nobody listens there\n  → let the service's tasks listen",
-            id="nobody behind it",
+            "nobody listens there\n  → make the service's tasks listen",
+            id="no listener",
         ),
     ],
 )
-def test_what_fails_within_a_node_is_named_with_its_remedy(
+def test_a_local_problem_is_reported_with_its_remedy(
     run: Run, control: FakeControl, port: PortProbe, said: str
 ) -> None:
     _, b = ids(control)
@@ -154,25 +153,25 @@ def test_what_fails_within_a_node_is_named_with_its_remedy(
     control.probes = [NodeProbe(from_id=b, to_id=b, ports=[well])]
     shown = run("net", "doctor")
     assert shown.exit_code == 0
-    assert "✔ 1 of 1 names, services and published ports answer" in shown.stdout
+    assert "✔ 1 of 1 DNS, service and published port checks passed" in shown.stdout
     control.probes[0].ports.append(port)
     shown = run("net", "doctor")
     assert shown.exit_code == 1
     assert said in shown.stdout
-    assert "✔ 0 of 0 ways" in shown.stdout
-    assert "✘ 1 of 2 names" in shown.stdout
+    assert "✔ 0 of 0 paths" in shown.stdout
+    assert "✘ 1 of 2 DNS" in shown.stdout
     assert run("net", "doctor", "--format", "json").exit_code == 1
 
 
-def test_what_was_not_tried_is_no_fault_and_told(run: Run, control: FakeControl) -> None:
+def test_skipped_checks_are_noted_and_do_not_fail(run: Run, control: FakeControl) -> None:
     _, b = ids(control)
     control.probes = [NodeProbe(from_id=b, to_id=b, untried=["2 more networks", "only root may"])]
     shown = run("net", "doctor")
     assert shown.exit_code == 0
-    assert "! beta: not tried: 2 more networks; only root may" in shown.stdout
+    assert "! beta: skipped: 2 more networks; only root may" in shown.stdout
 
 
-def test_probes_can_be_read_by_programs(run: Run, control: FakeControl) -> None:
+def test_probes_are_available_as_json(run: Run, control: FakeControl) -> None:
     a, b = ids(control)
     control.probes = [NodeProbe(from_id=a, to_id=b)]
     said = run("net", "doctor", "--format", "json")
@@ -181,7 +180,7 @@ def test_probes_can_be_read_by_programs(run: Run, control: FakeControl) -> None:
     assert json.loads(said.stdout) == [{"from_id": a, "to_id": b, **nothing}]
 
 
-def test_node_ls_and_inspect_show_what_gossip_says(run: Run, control: FakeControl) -> None:
+def test_node_ls_and_inspect_show_the_gossip_state(run: Run, control: FakeControl) -> None:
     _, b = ids(control)
     control.gossip = [
         NodeGossip(node_id=b, state=GOSSIP_STATE_SUSPECT, age_s=125, table_hash=0xABC)

@@ -31,31 +31,31 @@ from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe
         ),
     ],
 )  # fmt: skip
-def test_a_probe_is_read(text: str, expected: Probe) -> None:
+def test_a_probe_is_parsed(text: str, expected: Probe) -> None:
     assert probe(text) == expected
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "message"),
     [
-        ("8080", "is no probe"),
-        ("udp:53", "is no probe"),
-        ("http:web", "'web' in 'http:web' is no port"),
-        ("tcp:70000", "is no port"),
-        ("often=1s,tcp:80", "is none of delay, period"),
-        ("failures=x,tcp:80", "is no number"),
-        ("exec:", "names no command"),
+        ("8080", "invalid probe"),
+        ("udp:53", "invalid probe"),
+        ("http:web", "invalid port 'web' in 'http:web'"),
+        ("tcp:70000", "invalid port"),
+        ("often=1s,tcp:80", "expected one of delay, period"),
+        ("expected a number", "is no number"),
+        ("exec:", "missing command"),
         ("exec:sh '", "No closing quotation"),
     ],
 )
-def test_what_is_no_probe_is_said_so(text: str, fault: str) -> None:
-    with pytest.raises(typer.BadParameter, match=fault):
+def test_an_invalid_probe_is_rejected(text: str, message: str) -> None:
+    with pytest.raises(typer.BadParameter, match=message):
         probe(text)
 
 
-def test_a_hook_is_read_or_refused() -> None:
+def test_a_hook_is_parsed_or_rejected() -> None:
     assert hook("exec:drain now") == Hook(exec=ExecAction(command=["drain", "now"]))
     assert hook("http:80/x") == Hook(http_get=HttpAction(port=80, path="/x"))
     for text in ("tcp:80", "period=1s,exec:x", "drain"):
-        with pytest.raises(typer.BadParameter, match="is no hook"):
+        with pytest.raises(typer.BadParameter, match="invalid hook"):
             hook(text)

@@ -1,4 +1,4 @@
-"""docs/reference/cli.md says what the program says."""
+"""docs/reference/cli.md matches the CLI's help output."""
 
 from __future__ import annotations
 

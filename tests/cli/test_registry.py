@@ -23,7 +23,7 @@ def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, control: Fak
     assert "swarmpy registry ls" in gone.output
 
 
-def test_keys_come_from_files_words_and_environment_files(
+def test_keys_come_from_files_literals_and_env_files(
     run: Run, control: FakeControl, tmp_path: Path
 ) -> None:
     (tmp_path / "d").mkdir()
@@ -44,14 +44,12 @@ def test_keys_come_from_files_words_and_environment_files(
     assert "3 B" in inspected
 
 
-def test_a_file_and_keys_at_once_or_neither_are_refused(run: Run) -> None:
+def test_exactly_one_of_a_file_and_keys_is_required(run: Run) -> None:
     for words in (("app",), ("app", "-", "--from-literal", "a=b")):
         assert run("config", "create", *words, stdin="x").exit_code == 2
 
 
-def test_flags_say_how_images_devices_and_lines_are_dealt_with(
-    run: Run, control: FakeControl
-) -> None:
+def test_image_device_and_logging_flags(run: Run, control: FakeControl) -> None:
     done = run(
         "service", "create", "app:1", "--name", "web", "--pull", "never", "--no-resolve-image",
         "--device", "/dev/fuse", "--gpus", "2", "--log-driver", "local", "--log-opt",

@@ -19,7 +19,7 @@ def control():
 
 
 @pytest.mark.parametrize(("mode", "warns"), [("always", True), ("changed", True), ("never", False)])
-def test_a_deployment_warns_and_goes_on(run, control, mode, warns):
+def test_a_deployment_warns_and_continues(run, control, mode, warns):
     words = ("stack", "deploy", "-d", "-c", "-", "shop", "--resolve-image", mode)
     done = run(*words, stdin="services: {web: {image: 'web:2'}}")
     assert done.exit_code == 0, done.output

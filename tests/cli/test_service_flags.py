@@ -1,4 +1,4 @@
-"""What flags say of services that Docker has no words for."""
+"""Service flags that Docker does not have."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.cli.conftest import Run, only_spec
 from tests.client.fake_control import FakeControl
 
 
-def test_tolerations_and_what_is_waited_for_come_and_go(run: Run, control: FakeControl) -> None:
+def test_tolerations_and_dependencies_are_added_and_removed(run: Run, control: FakeControl) -> None:
     said = run(
         "service", "create", "demo:1", "--toleration", "dedicated=db:no-schedule",
         "--toleration", "repair", "--depends-on", "db:healthy", "--depends-on", "hub",
@@ -32,7 +32,7 @@ def test_tolerations_and_what_is_waited_for_come_and_go(run: Run, control: FakeC
         assert run("service", "create", "demo", *words).exit_code == 2
 
 
-def test_a_service_may_be_told_to_scale_itself(run: Run, control: FakeControl) -> None:
+def test_autoscale_flags(run: Run, control: FakeControl) -> None:
     said = run(
         "service", "create", "demo:1", "--autoscale-max", "9", "--autoscale-cpu", "70%",
         "--autoscale-tolerance", "5%", "--autoscale-down-window", "0s",

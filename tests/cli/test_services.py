@@ -1,4 +1,4 @@
-"""Services and stacks from the command line: what is asked reaches the swarm, and is waited for."""
+"""Service and stack commands send the right requests and wait for convergence."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.client.fake_control import FakeControl
 from tests.client.specs import web
 
 
-def test_create_waits_and_says_each_step(run: Run, control: FakeControl) -> None:
+def test_create_waits_and_reports_progress(run: Run, control: FakeControl) -> None:
     said = run("service", "create", "demo:1", "--name", "web", "--replicas", "3")
     assert said.exit_code == 0, said.output
     first, *_, last = said.stdout.splitlines()
@@ -23,7 +23,7 @@ def test_create_waits_and_says_each_step(run: Run, control: FakeControl) -> None
     assert last == "✔ web: 3 of 3 tasks running"
 
 
-def test_a_port_that_does_not_answer_everywhere_is_warned_about(
+def test_create_warns_about_a_port_that_a_node_cannot_listen_on(
     run: Run, control: FakeControl
 ) -> None:
     beta = next(node for node in control.rows["nodes"].values() if "beta" in str(node))
@@ -33,7 +33,7 @@ def test_a_port_that_does_not_answer_everywhere_is_warned_about(
     assert "port 8080/tcp does not answer on beta: address already in use" in said.stderr
 
 
-def test_create_makes_the_spec_that_its_flags_say(run: Run, control: FakeControl) -> None:
+def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
     said = run(
         "service", "create", "registry:5000/team/web:2", "-e", "A=1", "-e", "B=x=y",
         "-l", "tier=front",
@@ -88,7 +88,7 @@ def test_create_makes_the_spec_that_its_flags_say(run: Run, control: FakeControl
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_a_mistake_in_a_flag_changes_nothing(
+def test_an_invalid_flag_changes_nothing(
     run: Run, control: FakeControl, flags: list[str], hint: str
 ) -> None:
     said = run("service", "create", "demo", *flags)
@@ -107,7 +107,7 @@ def test_a_mistake_in_a_flag_changes_nothing(
     ],
     ids=["cannot be placed", "unhealthy", "rolled back", "timeout"],
 )
-def test_what_does_not_come_to_run_says_why_and_exits_so(
+def test_a_service_that_does_not_converge_reports_the_reason_and_exit_code(
     run: Run, fate: str, flags: list[str], code: int, message: str
 ) -> None:
     said = run("service", "create", "demo", "-l", f"fake={fate}", "--timeout", "300ms", *flags)
@@ -167,7 +167,9 @@ def test_scale_rollback_and_rm(run: Run, control: FakeControl) -> None:
     assert not control.rows["services"]
 
 
-def test_logs_are_merged_and_a_silent_node_costs_a_warning(run: Run, control: FakeControl) -> None:
+def test_logs_are_merged_and_an_unresponsive_node_causes_a_warning(
+    run: Run, control: FakeControl
+) -> None:
     control.store_service(web(replicas=2))
     said = run("service", "logs", "web", "-t")
     assert said.exit_code == 0
@@ -179,7 +181,7 @@ def test_logs_are_merged_and_a_silent_node_costs_a_warning(run: Run, control: Fa
     assert run("service", "logs", "web", "--raw", "-n", "1").stdout == "hello 2\n"
 
 
-def test_logs_understand_docker_s_flags(run: Run, control: FakeControl) -> None:
+def test_logs_accept_docker_flags(run: Run, control: FakeControl) -> None:
     service = control.store_service(web(replicas=1))
     [task] = control.tasks_of(service)
     habits = ["--no-trunc", "--no-task-ids", "--details", "--tail", "all"]
@@ -191,7 +193,7 @@ def test_logs_understand_docker_s_flags(run: Run, control: FakeControl) -> None:
     assert run("service", "logs", "web", "--since", "yester-day").exit_code == 2
 
 
-def test_deploy_says_what_changed_and_waits(run: Run, tmp_path: Path) -> None:
+def test_deploy_reports_changes_and_waits(run: Run, tmp_path: Path) -> None:
     manifest = tmp_path / "shop.yaml"
     manifest.write_text("services:\n  web:\n    image: demo\n    deploy: {replicas: 2}\n")
     said = run("stack", "deploy", "-c", str(manifest), "shop")
@@ -201,7 +203,9 @@ def test_deploy_says_what_changed_and_waits(run: Run, tmp_path: Path) -> None:
     assert run("stack", "rm", "shop").exit_code == 0
 
 
-def test_a_wrong_manifest_names_every_fault_with_its_place(run: Run, tmp_path: Path) -> None:
+def test_an_invalid_manifest_reports_every_error_with_its_position(
+    run: Run, tmp_path: Path
+) -> None:
     manifest = tmp_path / "shop.yaml"
     manifest.write_text("services:\n  web:\n    image: demo\n    prots: []\n    imagine: x\n")
     said = run("stack", "deploy", "-c", str(manifest), "shop")
@@ -211,14 +215,14 @@ def test_a_wrong_manifest_names_every_fault_with_its_place(run: Run, tmp_path: P
     assert all(f"{manifest}:" in fault for fault in faults)
 
 
-def test_why_shows_every_filter_on_every_node_once_for_alike_tasks(
+def test_why_shows_every_filter_on_every_node_once_for_similar_tasks(
     run: Run, control: FakeControl
 ) -> None:
     reason = "needs 2.0 cpus; nearest is beta: make room there"
     control.store_service(web(replicas=3, fake=f"pending: {reason}"))
     lines = run("why", "web").stdout.splitlines()
     assert lines[0] == "web waits for a node"
-    assert lines[2] == f"web.1 (and 2 more alike): web.1 has no node: {reason}"
+    assert lines[2] == f"web.1 (and 2 similar): web.1 has no node: {reason}"
     assert lines.count("  ✘ alpha") == 1
     assert "      ✘ resources  needs 2.0 cpus, 0.5 of 4.0 are free" in lines
 
@@ -229,9 +233,7 @@ def test_events_are_listed(run: Run) -> None:
     assert "NodeReady" not in run("events", "beta").stdout
 
 
-def test_exec_hands_on_what_the_command_says_and_its_exit_code(
-    run: Run, control: FakeControl
-) -> None:
+def test_exec_forwards_output_and_exit_code(run: Run, control: FakeControl) -> None:
     control.store_service(web(replicas=1))
     said = run("task", "exec", "web.1", "ls", "-l")
     assert (said.stdout, said.exit_code) == ("ls -l\n", 0)
@@ -239,25 +241,25 @@ def test_exec_hands_on_what_the_command_says_and_its_exit_code(
     assert run("task", "exec", "web.1", "--", "ls").stdout == "ls\n"
 
 
-def test_a_command_gets_no_terminal_where_there_is_none(
+def test_exec_allocates_no_tty_when_stdin_is_not_a_terminal(
     run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An engine closes the output of a terminal whose input has ended: the command would hang."""
+    """An engine closes a TTY's output when its input ends, so the command would hang."""
     monkeypatch.setattr("swarmpy.cli.output.terminal.typed", lambda: None)
     control.store_service(web(replicas=1))
     said = run("task", "exec", "-it", "web.1", "ls")
     assert (said.stdout, said.exit_code) == ("ls\n", 0)
-    assert said.stderr == "warning: stdin is no terminal, so the command gets none either\n"
+    assert said.stderr == "warning: stdin is not a terminal, so no TTY is allocated\n"
 
 
-def test_a_size_is_asked_for_by_name(run: Run) -> None:
+def test_scale_requires_service_equals_replicas(run: Run) -> None:
     for words in (["web", "3"], ["web=three"], ["web=-1"]):
         said = run("service", "scale", *words)
         assert said.exit_code == 2
-        assert "is not SERVICE=REPLICAS; write web=3" in said.stderr
+        assert "expected SERVICE=REPLICAS, such as web=3" in said.stderr
 
 
-def test_managers_accept_what_the_flags_make(run: Run, control: FakeControl) -> None:
+def test_specs_built_from_flags_pass_validation(run: Run, control: FakeControl) -> None:
     run(
         "service", "create", "demo", "-p", "8080:80", "--mount", "data:/data", "--config", "motd",
         "--secret", "key", "--network", "back:api", "--constraint", "node.role==worker",
@@ -269,7 +271,7 @@ def test_managers_accept_what_the_flags_make(run: Run, control: FakeControl) -> 
     validate_service(only_spec(control))
 
 
-def test_history_pause_resume_restart_and_return(run: Run, control: FakeControl) -> None:
+def test_history_pause_resume_restart_and_rollback(run: Run, control: FakeControl) -> None:
     control.store_service(web())
     run("service", "update", "web", "--image", "demo:2", "--reason", "faster", "--detach")
     assert run("service", "history", "web", "-q").stdout == "1\n2\n"
@@ -283,7 +285,7 @@ def test_history_pause_resume_restart_and_return(run: Run, control: FakeControl)
     assert run("service", "rollback", "web", "--to", "1", "--detach").exit_code == 0
 
 
-def test_a_parallelism_of_0_is_all_at_once_and_another_goes_by_batches_again(
+def test_parallelism_0_updates_all_at_once_and_other_values_restore_batches(
     run: Run, control: FakeControl
 ) -> None:
     flags = ("--update-parallelism", "0", "--update-order", "start-first", "--detach")
@@ -295,7 +297,7 @@ def test_a_parallelism_of_0_is_all_at_once_and_another_goes_by_batches_again(
     assert (update.parallelism, update.HasField("max_surge")) == (2, False)
 
 
-def test_all_at_once_stays_that_in_another_order(run: Run, control: FakeControl) -> None:
+def test_all_at_once_is_preserved_when_the_order_changes(run: Run, control: FakeControl) -> None:
     flags = ("--name", "web", "--update-parallelism", "0", "--detach")
     assert run("service", "create", "demo:1", *flags).exit_code == 0
     assert only_spec(control).update.max_unavailable.ratio == 1
@@ -304,7 +306,7 @@ def test_all_at_once_stays_that_in_another_order(run: Run, control: FakeControl)
     assert (update.max_surge.ratio, update.HasField("max_unavailable")) == (1, False)
 
 
-def test_budgets_are_numbers_or_shares(run: Run, control: FakeControl) -> None:
+def test_budgets_are_counts_or_percentages(run: Run, control: FakeControl) -> None:
     said = run(
         "service", "create", "demo:1", "--update-max-surge", "25%", "--update-max-unavailable", "0",
         "--update-progress-deadline", "5m", "--detach",
@@ -315,4 +317,4 @@ def test_budgets_are_numbers_or_shares(run: Run, control: FakeControl) -> None:
     assert update.progress_deadline_s == 300
     wrong = run("service", "create", "demo:1", "--update-max-surge", "some")
     assert wrong.exit_code == 2
-    assert "'some' is no number of tasks; write 3 or 25%" in wrong.output
+    assert "invalid task count 'some': expected a value such as 3 or 25%" in wrong.output

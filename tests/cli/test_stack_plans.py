@@ -25,26 +25,26 @@ def manifest(tmp_path: Path) -> str:
 
 
 @pytest.mark.parametrize("words", [("plan",), ("deploy", "--dry-run")], ids=["plan", "dry run"])
-def test_a_plan_ends_with_2_when_something_would_change(
+def test_plan_exits_with_2_when_something_would_change(
     run: Run, control: FakeControl, manifest: str, words: tuple[str, ...]
 ) -> None:
     control.planned = api.DeployStackResponse(changes=[UPDATED], index=7, forecasts=[FORECAST])
     said = run("stack", *words, "-c", manifest, "shop")
     assert said.exit_code == 2
     assert "~ service shop_web\n    image: web:1 -> web:2" in said.output
-    assert "2 replaced, 1 started (a 1, b 1); 1 wait: no room" in said.output
+    assert "2 replaced, 1 started (a 1, b 1); 1 pending: no room" in said.output
     assert "--check-index 7" in said.output
 
 
-def test_a_plan_ends_with_0_when_nothing_would(run: Run, manifest: str) -> None:
+def test_diff_exits_with_0_when_nothing_would_change(run: Run, manifest: str) -> None:
     assert run("stack", "diff", "-c", manifest, "shop").exit_code == 0
 
 
-def test_a_plan_ends_with_1_on_any_error(run: Run, tmp_path: Path) -> None:
+def test_plan_exits_with_1_on_any_error(run: Run, tmp_path: Path) -> None:
     assert run("stack", "plan", "-c", str(tmp_path / "none.yaml"), "shop").exit_code == 1
 
 
-def test_a_manifest_may_come_on_standard_input(run: Run) -> None:
+def test_a_manifest_can_be_read_from_stdin(run: Run) -> None:
     good, faulty = "services: {web: {image: 'web:2'}}", "services:\n  web: {imag: 'web:2'}"
     assert run("stack", "deploy", "-d", "-c", "-", "shop", stdin=good).exit_code == 0
     assert run("stack", "plan", "-c", "-", "shop", stdin=good).exit_code == 0
@@ -59,7 +59,7 @@ def test_history_is_listed(run: Run, manifest: str) -> None:
     assert run("stack", "export", "shop", "--revision", "7").exit_code == 1
 
 
-def test_files_are_shown_as_one_without_a_swarm(
+def test_config_merges_files_without_a_swarm(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     base, more = tmp_path / "base.yaml", tmp_path / "more.yaml"

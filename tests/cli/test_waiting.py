@@ -1,4 +1,4 @@
-"""What a pipe is told while a service comes up: each thing once."""
+"""Progress output on a pipe prints each status only once."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def standing(state: TaskState.ValueType, reason: str) -> Progress:
     return Progress((service,))
 
 
-def test_a_task_that_fails_again_and_again_is_told_once(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_repeated_failure_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
     again = [
         standing(TASK_STATE_FAILED, EXIT),
         standing(TASK_STATE_PREPARING, BEFORE + EXIT),

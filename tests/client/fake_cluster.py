@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The make-believe swarm as a whole: its settings, its unlock key, its backup."""
+"""Fake RPCs for swarm settings, the unlock key and backups."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The real control API, served by a swarm of make-believe on a real socket."""
+"""A fake implementation of the control API, served over real gRPC on a Unix socket."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class FakeControl(
     FakeVolumes,
     ControlServicer,
 ):
-    """Every call of the API; each is noted in `calls` first."""
+    """Implements every RPC, and records each call in `calls` first."""
 
     # --- nodes and tokens
 

@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The cron jobs of a swarm of make-believe: nothing but what is asked for runs."""
+"""Fake RPCs for cron jobs. Only manual runs are started."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarmpy.pb.objects_pb2 import CronJob, Service
 from tests.client.fake_swarm import FakeSwarm
 
 NEXT_MS = 4_102_444_800_000
-"""When every schedule of make-believe comes next: 2100."""
+"""The next time of every schedule: the year 2100."""
 
 
 class FakeCronJobs(FakeSwarm):

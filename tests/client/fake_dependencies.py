@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The configs, secrets and networks of the make-believe swarm."""
+"""Fake RPCs for configs, secrets and networks."""
 
 from __future__ import annotations
 

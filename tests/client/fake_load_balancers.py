@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The load balancers of the make-believe swarm."""
+"""Fake RPCs for load balancers."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ class FakeLoadBalancers(FakeSwarm):
 
 
 def _summary(row: LoadBalancer) -> api.LoadBalancerSummary:
-    """Two tasks are behind each that selects anything."""
+    """A load balancer with any selector has two ready tasks."""
     return api.LoadBalancerSummary(
         load_balancer=row,
         tasks_ready=2 if row.spec.selector else 0,
-        trouble="" if row.spec.selector else "it selects nobody",
+        trouble="" if row.spec.selector else "no tasks are selected",
     )

@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""Objects of Kubernetes' manifests in the make-believe swarm: services are made, all may go."""
+"""Fake RPCs for accounts and Kubernetes objects. Apply creates only services."""
 
 from __future__ import annotations
 

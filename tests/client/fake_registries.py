@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The registries of the make-believe swarm."""
+"""Fake RPCs for registry credentials."""
 
 from __future__ import annotations
 

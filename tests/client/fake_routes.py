@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The routes of the make-believe swarm: one, to a service that has one task."""
+"""Fake RPCs for routes: there is one route, to a service with one task."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class FakeRoutes(FakeSwarm):
         return self._route()
 
     async def GetIngress(self, request: Any, context: Any) -> api.GetIngressResponse:
-        """Ten requests more each time it is asked."""
+        """Report ten more requests on each call."""
         self.called("GetIngress")
         self.requests += 10
         report = IngressReport(upstreams=[self._upstream()])
@@ -67,4 +67,4 @@ class FakeRoutes(FakeSwarm):
         )
 
     def _route(self) -> api.RouteSummary:
-        return api.RouteSummary(route=SHOP, tasks_ready=1, troubles=["leads nowhere"])
+        return api.RouteSummary(route=SHOP, tasks_ready=1, troubles=["no backends"])

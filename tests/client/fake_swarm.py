@@ -1,11 +1,11 @@
-"""A swarm of make-believe: rows in dicts, and tasks whose fate is programmed.
+"""A fake swarm: objects in dicts, and tasks with scripted outcomes.
 
-What becomes of a service's tasks is said by its label `fake`:
-  (none)            they run at once
-  pending: WHY      no node takes them
-  failing: WHY      each fails, three times
-  preparing         they never get further
-  rolled back: WHY  its update fails and is undone
+A service's label `fake` selects the outcome of its tasks:
+  (none)               they run immediately
+  pending: REASON      they are unschedulable
+  failing: REASON      each fails three times
+  preparing            they stay in that state
+  rolled back: REASON  the update fails and is rolled back
 """
 
 from __future__ import annotations
@@ -75,11 +75,11 @@ class FakeSwarm:
         self.tokens: dict[str, JoinToken] = {}
         self.registries: dict[str, RegistryCredential] = {}
         self.passwords: list[bytes] = []
-        """That somebody logged in with."""
+        """The passwords received by LoginRegistry."""
         self.failures: dict[str, list[SwarmPyError]] = {}
         self.calls: list[str] = []
         self.planned = api.DeployStackResponse()
-        """Answer of every dry run of a deployment."""
+        """The response to every dry-run deployment."""
         self.gossip: list[api.NodeGossip] = []
         self.probes: list[NodeProbe] = []
         self.silent_ids: list[str] = []
@@ -93,7 +93,7 @@ class FakeSwarm:
     # --- rows
 
     def put(self, table: str, row: Any) -> Any:
-        """Store a row and tell the watchers; it gets an id and the next version."""
+        """Store an object with an ID and the next version, and notify the watchers."""
         self.index += 1
         if not row.id:
             self._ids += 1
@@ -114,7 +114,7 @@ class FakeSwarm:
         self._tell(api.WatchBatch(index=self.index, changes=[change]))
 
     def end_watches(self, error: SwarmPyError | None = None) -> None:
-        """Break every watch, as a manager that goes away does."""
+        """End every watch, as when a manager goes down."""
         for queue in self.queues:
             queue.put_nowait(error)
 
@@ -161,7 +161,7 @@ class FakeSwarm:
         return [task for task in self.rows["tasks"].values() if task.service_id == service.id]
 
     def run_tasks(self, service: Service) -> None:
-        """Make the tasks that the label asks for; those of the old spec go."""
+        """Create tasks as the `fake` label specifies, and shut down those of the old spec."""
         fate = service.spec.labels.get("fake", "")
         if fate.startswith("rolled back: "):
             message = fate.removeprefix("rolled back: ")

@@ -1,5 +1,5 @@
 # ruff: noqa: N802  gRPC names its methods
-"""The volumes of the make-believe swarm."""
+"""Fake RPCs for volumes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class FakeVolumes(FakeSwarm):
         return api.RemoveVolumeResponse()
 
     def _volume_summary(self, row: Volume) -> api.VolumeSummary:
-        """One that is somewhere is a slot's of service db."""
+        """A volume that is on a node is reported as used by a slot of service db."""
         used = bool(row.node_ids)
         users, tasks = (["db"], ["db-0"]) if used else ([], [])
         return api.VolumeSummary(volume=row, users=users, tasks=tasks)

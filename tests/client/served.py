@@ -1,4 +1,4 @@
-"""Serves a fake swarm on a thread of its own, for code that does not await."""
+"""Serves a fake swarm on a separate thread, for synchronous tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.client.fake_control import FakeControl, serving
 
 @contextmanager
 def served(control: FakeControl, path: Path) -> Iterator[str]:
-    """Yield the address while it is served."""
+    """Serve `control` and yield its address."""
     up, stop = threading.Event(), asyncio.Event()
     loop = asyncio.new_event_loop()
 

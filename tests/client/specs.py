@@ -13,7 +13,7 @@ from swarmpy.testing import builders
 
 
 def web(name: str = "web", *, replicas: int = 2, fake: str = "") -> ServiceSpec:
-    """Return a service of one container; `fake` programs what becomes of it."""
+    """Return a single-container service; `fake` scripts the outcome of its tasks."""
     return ServiceSpec(
         name=name,
         labels={"fake": fake} if fake else {},

@@ -1,4 +1,4 @@
-"""Where the swarm is, as people write it."""
+"""Parsing of swarm addresses and client identities."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_addresses(text: str, where: LocalSocket | Managers) -> None:
         "2001:db8::1",
     ],
 )
-def test_what_is_no_address_is_refused_with_an_example(text: str) -> None:
+def test_an_invalid_address_is_rejected_with_an_example(text: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         resolve(text)
     assert "unix:///run/swarmpy/swarmpy.sock" in caught.value.remedy
@@ -52,7 +52,7 @@ def test_too_many_addresses_are_refused() -> None:
         resolve(",".join(f"m{number}" for number in range(17)))
 
 
-def test_the_environment_names_the_swarm(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_address_defaults_to_swarmpy_host(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SWARMPY_HOST", "m1:9000")
     assert resolve(None) == Managers(("m1:9000",))
     monkeypatch.delenv("SWARMPY_HOST")
@@ -65,11 +65,11 @@ def test_every_user_has_a_socket_of_their_own() -> None:
     assert default_socket(environment, root=False) == Path("/state/swarmpy/swarmpy.sock")
 
 
-async def test_managers_elsewhere_want_a_certificate(
+async def test_remote_managers_require_a_certificate(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv("SWARMPY_IDENTITY", raising=False)
-    with pytest.raises(InvalidInput, match="want a certificate"):
+    with pytest.raises(InvalidInput, match="require a client certificate"):
         await Client.connect("192.0.2.1:2378")
     with pytest.raises(InvalidInput, match=r"node\.pem"):
         await Client.connect("192.0.2.1:2378", identity=tmp_path)

@@ -1,4 +1,4 @@
-"""Every call of the control API has a method, and its errors are ours."""
+"""Every RPC of the control API has a client method, and raises swarmpy's error classes."""
 
 from __future__ import annotations
 
@@ -128,26 +128,26 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert set(control.calls) == methods
 
 
-async def test_an_error_is_the_same_class_on_this_side_of_the_wire(client: Client) -> None:
+async def test_an_error_keeps_its_class_on_the_client(client: Client) -> None:
     with pytest.raises(NotFound, match="no service is named 'nothing'") as caught:
         await client.service("nothing")
     assert caught.value.remedy == "swarmpy service ls"
 
 
-async def test_a_second_service_of_one_name_already_exists(client: Client) -> None:
+async def test_a_duplicate_service_name_raises_already_exists(client: Client) -> None:
     await client.create_service(web())
     with pytest.raises(AlreadyExists):
         await client.create_service(web())
 
 
-async def test_an_update_from_a_version_that_is_gone_is_a_conflict(client: Client) -> None:
+async def test_an_update_from_a_stale_version_is_a_conflict(client: Client) -> None:
     service = await client.create_service(web())
     await client.scale("web", 5)
     with pytest.raises(Conflict):
         await client.update_service("web", web(), version=service.version)
 
 
-async def test_stdin_goes_in_and_comes_out_changed(client: Client) -> None:
+async def test_exec_sends_stdin_and_returns_output(client: Client) -> None:
     await client.create_service(web(replicas=1))
     said = b""
     async for output in client.exec("web.1", ["cat"], stdin=b"hello"):

@@ -1,4 +1,4 @@
-"""Writes happen at most once; reads are asked again; leaders are followed."""
+"""Writes are applied at most once, reads are retried, and the client follows the leader."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.client.specs import web
     [NotLeader.ask(""), NoLeader.counted(1, 3), OutcomeUnknown("it is not known"), Unavailable("")],
     ids=lambda error: type(error).__name__,
 )
-async def test_a_read_is_asked_again_when_the_managers_are_not_available(
+async def test_a_read_is_retried_when_the_managers_are_unavailable(
     client: Client, control: FakeControl, error: SwarmPyError
 ) -> None:
     control.failures["ListNodes"] = [error, error]
@@ -43,7 +43,7 @@ async def test_a_read_is_asked_again_when_the_managers_are_not_available(
     [NotLeader.ask(""), NoLeader.counted(1, 3)],
     ids=lambda error: type(error).__name__,
 )
-async def test_a_write_is_sent_again_when_nothing_was_written(
+async def test_a_write_is_retried_when_nothing_was_written(
     client: Client, control: FakeControl, error: SwarmPyError
 ) -> None:
     control.failures["CreateService"] = [error]
@@ -51,7 +51,7 @@ async def test_a_write_is_sent_again_when_nothing_was_written(
     assert control.calls == ["CreateService"] * 2
 
 
-async def test_a_write_whose_outcome_is_unknown_is_not_sent_again(
+async def test_a_write_with_an_unknown_outcome_is_not_retried(
     client: Client, control: FakeControl
 ) -> None:
     control.failures["CreateService"] = [OutcomeUnknown("leadership was lost meanwhile")]
@@ -66,18 +66,18 @@ async def test_a_write_whose_connection_breaks_may_have_happened(
     control.failures["CreateService"] = [Unavailable("socket closed")]
     with pytest.raises(OutcomeUnknown, match="socket closed") as caught:
         await client.create_service(web())
-    assert "look" in caught.value.remedy
+    assert "check" in caught.value.remedy
     assert control.calls == ["CreateService"]
 
 
-async def test_an_engine_that_is_away_is_told_at_once(client: Client, control: FakeControl) -> None:
+async def test_an_unavailable_engine_is_not_retried(client: Client, control: FakeControl) -> None:
     control.failures["ListNodes"] = [EngineUnavailable("no docker here")]
     with pytest.raises(EngineUnavailable):
         await client.nodes()
     assert control.calls == ["ListNodes"]
 
 
-async def test_patience_ends(address: str, control: FakeControl) -> None:
+async def test_retries_time_out(address: str, control: FakeControl) -> None:
     control.failures["ListNodes"] = [NoLeader.counted(1, 3) for _ in range(100)]
     target = address.replace("unix://", "unix:")
     async with Client(Connection([target], dial_local, patience_s=1)) as client:
@@ -86,20 +86,22 @@ async def test_patience_ends(address: str, control: FakeControl) -> None:
     assert 1 < len(control.calls) < 20
 
 
-async def test_nobody_listening_is_told_at_once(tmp_path: Path) -> None:
+async def test_a_missing_socket_fails_immediately(tmp_path: Path) -> None:
     with pytest.raises(DaemonUnreachable, match=r"none\.sock") as caught:
         await asyncio.wait_for(Client.connect(f"unix://{tmp_path}/none.sock"), 2)
     assert "swarmpy init" in caught.value.remedy
 
 
-async def test_a_dead_socket_file_is_told_at_once(tmp_path: Path) -> None:
+async def test_a_stale_socket_file_fails_immediately(tmp_path: Path) -> None:
     path = tmp_path / "dead.sock"
     path.write_bytes(b"")
     with pytest.raises(DaemonUnreachable, match=r"dead\.sock"):
         await asyncio.wait_for(Client.connect(f"unix://{path}"), 2)
 
 
-async def test_a_daemon_that_restarts_is_found_again(control: FakeControl, tmp_path: Path) -> None:
+async def test_the_client_reconnects_to_a_restarted_daemon(
+    control: FakeControl, tmp_path: Path
+) -> None:
     path = tmp_path / "s.sock"
     async with serving(control, path) as address:
         client = await Client.connect(address)
@@ -132,7 +134,7 @@ async def two_managers(
         yield client, control, leader
 
 
-async def test_the_next_address_is_asked_when_one_is_away(
+async def test_the_next_address_is_tried_when_one_is_unreachable(
     two_managers: tuple[Client, FakeControl, FakeControl],
 ) -> None:
     client, follower, _ = two_managers
@@ -140,7 +142,7 @@ async def test_the_next_address_is_asked_when_one_is_away(
     assert follower.calls == ["CreateService"]
 
 
-async def test_the_leader_that_was_named_is_followed_and_remembered(
+async def test_the_reported_leader_is_followed_and_remembered(
     two_managers: tuple[Client, FakeControl, FakeControl],
 ) -> None:
     client, follower, leader = two_managers
@@ -151,7 +153,7 @@ async def test_the_leader_that_was_named_is_followed_and_remembered(
     assert leader.calls == ["CreateService", "ListNodes"]
 
 
-async def test_a_watch_starts_over_when_its_manager_goes(
+async def test_a_watch_resyncs_after_losing_its_manager(
     client: Client, control: FakeControl
 ) -> None:
     seen = []
@@ -167,7 +169,9 @@ async def test_a_watch_starts_over_when_its_manager_goes(
     assert seen == [(True, 2), (True, 2), (False, 0)]
 
 
-async def test_leaving_a_watch_ends_it_at_the_manager(client: Client, control: FakeControl) -> None:
+async def test_closing_a_watch_cancels_it_on_the_manager(
+    client: Client, control: FakeControl
+) -> None:
     watch = client.watch()
     await anext(watch)
     assert control.watchers == 1

@@ -98,12 +98,12 @@ async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(tmp_p
     assert other.calls == ["ListNodes"]
 
 
-async def test_a_write_that_times_out_says_that_it_may_have_happened(tmp_path, monkeypatch):
+async def test_a_write_that_times_out_reports_that_it_may_have_been_applied(tmp_path, monkeypatch):
     monkeypatch.setattr(connection, "CALL_S", 0.2)
     async with serving(Slow(), tmp_path / "slow.sock"), client_of(tmp_path, "slow") as client:
         with pytest.raises(TimedOut) as caught:
             await client.create_service(web())
-    assert "it may have happened" in caught.value.remedy
+    assert "may have been applied" in caught.value.remedy
 
 
 async def test_followed_logs_resume_after_a_leader_change_and_end_with_the_service(tmp_path):

@@ -1,4 +1,4 @@
-"""Is it as asked? Every way a service can stand, as a table over what a watch has said."""
+"""Table-driven tests of how a service's progress is computed from watched state."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ FAILED, REJECTED, SHUTDOWN = TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_
 
 @dataclass(frozen=True)
 class T:
-    """One task of the table."""
+    """A task in a test case."""
 
     slot: int
     state: TaskState.ValueType
@@ -69,7 +69,7 @@ class T:
 
 @dataclass(frozen=True)
 class Row:
-    """One way to stand, and what shall be said of it."""
+    """A service's state and the expected progress."""
 
     mode: ServiceSpec
     tasks: list[T]
@@ -79,7 +79,7 @@ class Row:
     unplaced: str = ""
     rollout: RolloutState.ValueType = ROLLOUT_STATE_COMPLETED
     rolled_out: int = 1
-    """The version that the rollout is about."""
+    """The spec version of the rollout."""
     restart: RestartCondition.ValueType = RESTART_CONDITION_ANY
     fields: dict[str, object] = field(default_factory=dict)
 
@@ -100,10 +100,10 @@ ROWS = {
     "one is missing": Row(replicas(2), [T(1, RUNNING)], running=1),
     "one starts": Row(replicas(2), [T(1, RUNNING), T(2, PREPARING)], running=1),
     "none are wanted": Row(replicas(0), [], done=True),
-    "one too many, not yet told to stop": Row(
+    "one too many, not yet shutting down": Row(
         replicas(1), [T(1, RUNNING), T(2, RUNNING)], running=2
     ),
-    "one too many, told to stop": Row(
+    "one too many, shutting down": Row(
         replicas(1), [T(1, RUNNING), T(2, RUNNING, desired=SHUTDOWN)], done=True, running=1
     ),
     "an old one still runs": Row(replicas(1), [T(1, RUNNING, spec=1)]),
@@ -113,13 +113,13 @@ ROWS = {
         done=True,
         running=1,
     ),
-    "new ones run, but the rollout goes on": Row(
+    "new ones run, but the rollout continues": Row(
         replicas(1), [T(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_UPDATING
     ),
     "the rollout has stopped": Row(
         replicas(1), [T(1, RUNNING)], running=1, rollout=ROLLOUT_STATE_PAUSED
     ),
-    "ports are not there yet": Row(
+    "ports are not allocated yet": Row(
         replicas(1), [T(1, RUNNING)], running=1, fields={"ports_allocated": False}
     ),
     "a port is taken": Row(
@@ -128,15 +128,15 @@ ROWS = {
         unplaced="web: port 80 is taken",
         fields={"ports_allocated": False, "allocation_error": "port 80 is taken"},
     ),
-    "no node takes any": Row(
+    "all unschedulable": Row(
         replicas(2),
         [T(1, PENDING, why="needs 2 cpus"), T(2, PENDING, why="needs 2 cpus")],
         unplaced="web.1: needs 2 cpus",
     ),
-    "no node takes one, another is on its way": Row(
+    "one is unschedulable, another is starting": Row(
         replicas(2), [T(1, PENDING, why="needs 2 cpus"), T(2, PREPARING)]
     ),
-    "no node takes one, the others run": Row(
+    "one is unschedulable, the others run": Row(
         replicas(2),
         [T(1, RUNNING), T(2, PENDING, why="needs 2 cpus")],
         running=1,
@@ -146,18 +146,18 @@ ROWS = {
         replicas(1),
         [T(1, FAILED, desired=SHUTDOWN), T(1, FAILED, desired=SHUTDOWN), T(1, PENDING)],
     ),
-    "three failures are": Row(
+    "three failures are unhealthy": Row(
         replicas(1),
         [*(T(1, FAILED, desired=SHUTDOWN, error="exit code 1") for _ in range(3)), T(1, PENDING)],
         failing="web.1 failed 3 times: exit code 1",
     ),
-    "three failures before the question are old news": Row(
+    "three failures before the wait are ignored": Row(
         replicas(1), [*(T(1, FAILED, desired=SHUTDOWN, version=9) for _ in range(3)), T(1, NEW)]
     ),
-    "failures of an old spec are old news": Row(
+    "failures of an old spec are ignored": Row(
         replicas(1), [*(T(1, FAILED, spec=1, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)]
     ),
-    "a rollout judges failures itself": Row(
+    "failures during a rollout are left to the rollout": Row(
         replicas(1),
         [*(T(1, FAILED, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)],
         rollout=ROLLOUT_STATE_UPDATING,
@@ -205,7 +205,7 @@ ROWS = {
     "one on every node, one is not updated yet": Row(
         EVERYWHERE, [T(0, RUNNING, node="n1"), T(0, RUNNING, spec=1, node="n2")], running=1
     ),
-    "global, and no node matches": Row(EVERYWHERE, [], unplaced="web: no node takes it"),
+    "global, and no node matches": Row(EVERYWHERE, [], unplaced="web: no suitable node"),
 }
 
 
@@ -253,7 +253,7 @@ def stands(row: Row, asked_spec_version: int = 2) -> ServiceProgress:
 
 
 @pytest.mark.parametrize("row", ROWS.values(), ids=ROWS)
-def test_how_it_stands(row: Row) -> None:
+def test_service_progress(row: Row) -> None:
     progress = stands(row)
     assert (progress.running, progress.failing, progress.unplaced, progress.done) == (
         row.running,
@@ -263,16 +263,16 @@ def test_how_it_stands(row: Row) -> None:
     )
 
 
-def test_a_rollback_is_as_asked_unless_another_spec_was_asked_for() -> None:
+def test_a_rollback_is_a_failure_only_if_another_spec_was_requested() -> None:
     row = Row(replicas(1), [T(1, RUNNING)], rollout=ROLLOUT_STATE_ROLLED_BACK)
     asked_for, instead_of = stands(row), stands(row, asked_spec_version=1)
     assert (asked_for.done, asked_for.undone) == (True, False)
     assert (instead_of.done, instead_of.undone) == (False, True)
 
 
-def test_the_whole_is_done_when_every_part_is_and_stuck_when_every_part_is() -> None:
+def test_overall_progress_is_done_or_stuck_only_when_every_service_is() -> None:
     done, stuck, moving = (
-        stands(ROWS[name]) for name in ("all run", "no node takes any", "one starts")
+        stands(ROWS[name]) for name in ("all run", "all unschedulable", "one starts")
     )
     assert Progress((done, done)).done
     assert not Progress((done, stuck)).done
@@ -280,7 +280,7 @@ def test_the_whole_is_done_when_every_part_is_and_stuck_when_every_part_is() -> 
     assert Progress((moving, stuck)).unplaced == ""
 
 
-def test_a_resync_forgets_and_a_removal_removes() -> None:
+def test_a_resync_clears_the_cache_and_a_removal_deletes_one_object() -> None:
     picture = Picture()
     picture.take(Changes(5, True, (Service(id="a"), Service(id="b"), Task(id="t")), ()))
     picture.take(Changes(6, False, (), (RemovedRow(table="services", id="a"),)))

@@ -1,4 +1,4 @@
-"""A client on another machine: mutual TLS with the identity that it is given."""
+"""A remote client uses mutual TLS with the identity that it is given."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def issue(authority: Authority, node_id: str) -> NodeIdentity:
     return NodeIdentity.read(certificate, key, authority.ca_certificate_pem)
 
 
-async def test_it_speaks_with_its_swarm_and_with_no_other(
+async def test_a_client_connects_only_to_its_own_swarm(
     control: FakeControl, tmp_path: Path
 ) -> None:
     authority = Authority.create("c1", time.time())

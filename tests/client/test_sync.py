@@ -1,4 +1,4 @@
-"""SyncClient is the async client without await: nothing is missing, nothing leaks."""
+"""SyncClient has every method of the async client, and leaks no threads or streams."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_it_has_every_method_of_the_async_client() -> None:
     assert public(swarmpy.Client) <= public(swarmpy.SyncClient)
 
 
-def test_calls_return_and_errors_are_raised_here(client: swarmpy.SyncClient) -> None:
+def test_calls_return_results_and_raise_errors(client: swarmpy.SyncClient) -> None:
     assert [node.description.hostname for node in client.nodes().nodes] == ["alpha", "beta"]
     with pytest.raises(NotFound):
         client.service("nothing")

@@ -1,4 +1,4 @@
-"""Waiting ends when all is as asked, or says why it will not be."""
+"""A wait ends when the services have converged, or raises an error that gives the reason."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def test_it_ends_when_every_task_runs(client: Client) -> None:
     assert (progress.running, progress.wanted, progress.done) == (3, 3, True)
 
 
-async def test_it_yields_each_step_and_why_what_is_missing_is_missing(
+async def test_it_yields_each_step_with_the_reason_for_missing_tasks(
     client: Client, control: FakeControl
 ) -> None:
     service = await client.create_service(web(replicas=1, fake="preparing"))
@@ -42,7 +42,7 @@ async def test_a_stack_is_waited_for_as_a_whole(client: Client) -> None:
     assert await client.wait_done(await client.stack("shop"), steady_s=0) == progress
 
 
-async def test_no_node_for_it_says_why(client: Client) -> None:
+async def test_an_unschedulable_task_raises_with_the_reason(client: Client) -> None:
     service = await client.create_service(web(fake="pending: needs 2.0 cpus, 0.5 are free"))
     with pytest.raises(CannotBePlaced, match=r"web\.1: needs 2\.0 cpus") as caught:
         await client.wait_done(service, unplaced_s=0.05)
@@ -62,37 +62,37 @@ async def test_a_port_that_is_taken_cannot_be_placed(client: Client, control: Fa
         await waiting
 
 
-async def test_a_task_that_fails_again_and_again_is_unhealthy(client: Client) -> None:
+async def test_a_task_that_fails_repeatedly_is_unhealthy(client: Client) -> None:
     service = await client.create_service(web(replicas=1, fake="failing: exit code 1"))
     with pytest.raises(Unhealthy, match=r"web\.1 failed 3 times: exit code 1"):
         await client.wait_done(service)
 
 
-async def test_an_update_that_was_undone_is_rolled_back(client: Client) -> None:
+async def test_a_failed_update_raises_rolled_back(client: Client) -> None:
     await client.create_service(web())
     service = await client.update_service("web", web(fake="rolled back: 2 of 2 tasks failed"))
     with pytest.raises(RolledBack, match="2 of 2 tasks failed"):
         await client.wait_done(service)
 
 
-async def test_what_is_still_on_its_way_times_out_with_its_state(client: Client) -> None:
+async def test_a_timeout_reports_the_state_of_a_pending_task(client: Client) -> None:
     service = await client.create_service(web(replicas=1, fake="preparing"))
-    with pytest.raises(TimedOut, match=r"0 of 1 tasks run; web\.1 is preparing: pulling"):
+    with pytest.raises(TimedOut, match=r"0 of 1 tasks running; web\.1 is preparing: pulling"):
         await client.wait_done(service, timeout_s=0.05)
 
 
-async def test_a_service_that_is_removed_meanwhile_is_not_found(
+async def test_a_service_removed_during_the_wait_raises_not_found(
     client: Client, control: FakeControl
 ) -> None:
     service = await client.create_service(web(fake="preparing"))
     waiting = client.wait(service)
     await anext(waiting)
     control.drop("services", service.id)
-    with pytest.raises(NotFound, match="'web' was removed meanwhile"):
+    with pytest.raises(NotFound, match="'web' was removed during the wait"):
         await anext(waiting)
 
 
-async def test_a_change_of_leader_does_not_disturb_it(client: Client, control: FakeControl) -> None:
+async def test_a_wait_survives_a_leader_change(client: Client, control: FakeControl) -> None:
     service = await client.create_service(web(replicas=1, fake="preparing"))
 
     async def disturb() -> None:
@@ -109,21 +109,21 @@ async def test_a_change_of_leader_does_not_disturb_it(client: Client, control: F
     assert control.calls.count("Watch") == 2
 
 
-async def test_a_manager_that_lags_behind_is_not_believed(
+async def test_state_from_a_lagging_manager_is_ignored(
     client: Client, control: FakeControl
 ) -> None:
     service = await client.create_service(web(replicas=1))
     service.version = control.index + 10
-    with pytest.raises(TimedOut, match="no manager has said how it stands"):
+    with pytest.raises(TimedOut, match="no manager reported the current state"):
         await client.wait_done(service, timeout_s=0.05)
 
 
-async def test_what_is_removed_is_waited_for_until_its_last_task_has_ended(
+async def test_wait_gone_returns_once_the_objects_are_removed(
     client: Client, control: FakeControl
 ) -> None:
     service = await client.create_service(web())
     await client.deploy(StackSpec(name="shop", services=[web("shop_a")]))
-    with pytest.raises(TimedOut, match=r"0\.05 s tasks are still ending: web, shop"):
+    with pytest.raises(TimedOut, match=r"0\.05 s waiting for the removal of web, shop"):
         await client.wait_gone(services=["web"], stacks=["shop"], timeout_s=0.05)
     waiting = asyncio.create_task(client.wait_gone(services=[service.id], timeout_s=5))
     await asyncio.sleep(0.05)

@@ -1,0 +1,1 @@
+"""Commands that call the control API, one module per top-level command."""

@@ -25,16 +25,31 @@ OBJECTS_SHOWN = 3
 @dataclass(frozen=True, slots=True)
 class AuditFlags:
     since: Annotated[
-        str, typer.Option(metavar="TIME", help="An ISO 8601 time, or a duration such as 2h.")
+        str,
+        typer.Option(
+            metavar="TIME", help="Show entries since an ISO 8601 time or a duration ago (e.g. 2h)."
+        ),
     ] = ""
-    until: Annotated[str, typer.Option(metavar="TIME", help="As --since.")] = ""
-    user: Annotated[str, typer.Option(help="Part of the user or impersonated user.")] = ""
-    source: Annotated[str, typer.Option(help="The client's IP address, or 'local'.")] = ""
-    verb: Annotated[str, typer.Option(help="For example apply, remove or exec.")] = ""
-    object: Annotated[str, typer.Option(help="Part of KIND/NAME, such as secret/shop_.")] = ""
-    outcome: Annotated[str, typer.Option(metavar="|".join(OUTCOMES))] = ""
+    until: Annotated[
+        str,
+        typer.Option(metavar="TIME", help="Show entries until an ISO 8601 time or a duration ago."),
+    ] = ""
+    user: Annotated[
+        str, typer.Option(help="Filter by a substring of the user or impersonated user.")
+    ] = ""
+    source: Annotated[str, typer.Option(help="Filter by client IP address, or 'local'.")] = ""
+    verb: Annotated[str, typer.Option(help="Filter by verb (e.g. apply, remove, exec).")] = ""
+    object: Annotated[
+        str, typer.Option(help="Filter by a substring of KIND/NAME (e.g. secret/shop_).")
+    ] = ""
+    outcome: Annotated[str, typer.Option(metavar="|".join(OUTCOMES), help="Filter by outcome.")] = (
+        ""
+    )
     limit: Annotated[
-        int, typer.Option(min=1, max=LIMIT_MAX, help="How many of the newest entries to show.")
+        int,
+        typer.Option(
+            min=1, max=LIMIT_MAX, help="Maximum number of entries to show; the newest are kept."
+        ),
     ] = LIMIT_DEFAULT
     output: FormatOption = Format.TABLE
 
@@ -79,4 +94,4 @@ def audit(flags: AuditFlags) -> None:
     for warning in found.warnings:
         render.warn(warning)
     if found.truncated:
-        render.warn("older entries match too: raise --limit, or use --until")
+        render.warn("older entries also match; raise --limit or use --until")

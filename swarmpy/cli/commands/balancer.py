@@ -1,4 +1,4 @@
-"""`swarmpy balancer`: names and addresses that lead to tasks by their labels."""
+"""`swarmpy balancer`: manages load balancers, which select tasks by label."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ from swarmpy.pb.specs_pb2 import (
     TaskWeight,
 )
 
-app = noun("Load balancers: one name and address for all ready tasks with certain labels.")
+app = noun(
+    "Manage load balancers.\n\nA load balancer provides one DNS name and "
+    "virtual IP for all ready tasks that match a label selector."
+)
 
 _PORT = re.compile(
     r"(?:(\d{1,5}|auto)@)?(\d{1,5})(?::([a-z0-9-]+))?" + f"(?:/({'|'.join(PROTOCOLS)}))?",
@@ -35,15 +38,17 @@ _PORT = re.compile(
 )
 _WEIGHT = re.compile(r"([^=]+)=(.*):(\d{1,9})")
 AFFINITY_S = 10_800
-"""As Kubernetes has it."""
+"""The Kubernetes default for the session affinity timeout."""
 _NAMED = Annotated[str, typer.Argument(metavar="BALANCER")]
 
 
 def _port(text: str) -> BalancedPort:
-    """Return the port of `[PUBLISHED@]PORT[:TARGET][/udp|/sctp]`; TARGET is a number or a name."""
+    """Parse `[PUBLISHED@]PORT[:TARGET][/udp|/sctp]`; TARGET is a port number or name."""
     match = _PORT.fullmatch(text)
     if match is None:
-        raise typer.BadParameter(f"{text!r} is not a port; write 80, 80:8080, 80:http or 8080@80")
+        raise typer.BadParameter(
+            f"invalid port {text!r}: expected a value such as 80, 80:8080, 80:http or 8080@80"
+        )
     published, port, target, protocol = match.groups()
     return BalancedPort(
         protocol=PROTOCOLS[(protocol or TCP).lower()],
@@ -56,15 +61,15 @@ def _port(text: str) -> BalancedPort:
 
 
 def _weight(text: str) -> TaskWeight:
-    """Return the weight of `LABEL=VALUE:WEIGHT`."""
+    """Parse `LABEL=VALUE:WEIGHT`."""
     match = _WEIGHT.fullmatch(text)
     if match is None:
-        raise typer.BadParameter(f"{text!r} is not a weight; write version=2:10")
+        raise typer.BadParameter(f"invalid weight {text!r}: expected a value such as version=2:10")
     return TaskWeight(label=match[1], value=match[2], weight=int(match[3]))
 
 
 def port_text(ports: Iterable[BalancedPort]) -> str:
-    """Return ports as they are given: `8080@80:http, 53/udp`."""
+    """Format ports in the syntax of --port: `8080@80:http, 53/udp`."""
     return ", ".join(
         (f"{one.published}@" if one.published else "")
         + str(one.port)
@@ -83,18 +88,21 @@ _COLUMNS: Columns[LoadBalancerSummary] = {
     "TASKS": lambda row: str(row.tasks_ready),
     "PORTS": lambda row: port_text(row.load_balancer.ports),
     "AGE": lambda row: time.age(row.load_balancer.created_at_ms),
-    "TROUBLE": lambda row: row.trouble,
+    "MESSAGE": lambda row: row.trouble,
 }
 
 
 @dataclass(frozen=True, slots=True)
 class BalancerFlags:
-    """What a load balancer is."""
+    """Flags of `balancer create`."""
 
     selector: Annotated[
         list[str],
         typer.Option(
-            "--selector", "-s", metavar="LABEL=VALUE", help="Of tasks; they must have all of these."
+            "--selector",
+            "-s",
+            metavar="LABEL=VALUE",
+            help="Label that a task must have to be selected. Can be repeated.",
         ),
     ] = field(default_factory=list)
     port: Annotated[
@@ -103,54 +111,74 @@ class BalancerFlags:
             "--port",
             "-p",
             metavar="[PUBLISHED@]PORT[:TARGET][/udp|/sctp]",
-            help="80:http leads from port 80 to the tasks' port http; 8080@80 or auto@80 also "
-            "publishes it on every node. May be given often.",
+            help="Port to expose. 80:http forwards port 80 to the tasks' port named http; "
+            "8080@80 or auto@80 also publishes it on every node. Can be repeated.",
         ),
     ] = field(default_factory=list)
     network: Annotated[
         list[str],
-        typer.Option(metavar="NAME[:ALIAS,...]", help="Where its name and address are known."),
+        typer.Option(
+            metavar="NAME[:ALIAS,...]",
+            help="Network to attach the load balancer to. Can be repeated.",
+        ),
     ] = field(default_factory=list)
     weight: Annotated[
         list[str],
         typer.Option(
             metavar="LABEL=VALUE:WEIGHT",
-            help="Tasks with this label get so many times as many connections as others.",
+            help="Relative share of connections for tasks with this label. Can be repeated.",
         ),
     ] = field(default_factory=list)
     dns: Annotated[
-        bool, typer.Option("--dns", help="No address of its own: its name means the tasks.")
+        bool,
+        typer.Option(
+            "--dns", help="Resolve the name to the task addresses instead of a virtual IP."
+        ),
     ] = False
     affinity: Annotated[
-        bool, typer.Option("--affinity", help="A client meets the same task each time.")
+        bool,
+        typer.Option("--affinity", help="Send each client to the same task (session affinity)."),
     ] = False
     local_only: Annotated[
         bool,
         typer.Option(
-            "--local-only", help="Published ports lead to tasks of the node that was asked."
+            "--local-only",
+            help="Forward published ports only to tasks on the node that receives the connection.",
         ),
     ] = False
     unready: Annotated[
-        bool, typer.Option("--unready", help="Tasks that are not ready are behind it, too.")
+        bool, typer.Option("--unready", help="Include tasks that are not ready.")
     ] = False
     external_address: Annotated[
         list[str],
         typer.Option(
-            metavar="IP", help="Its ports answer there, too, on each node that is sent to it."
+            metavar="IP",
+            help="External IP address on which the ports are also served, by any node that "
+            "receives its traffic. Can be repeated.",
         ),
     ] = field(default_factory=list)
     external_name: Annotated[
-        str, typer.Option(metavar="NAME", help="Instead of all that: its name means this one.")
+        str,
+        typer.Option(
+            metavar="NAME",
+            help="Make the name a DNS alias for this external name instead of selecting tasks.",
+        ),
     ] = ""
-    label: Annotated[list[str], typer.Option("--label", "-l", metavar="KEY=VALUE")] = field(
-        default_factory=list
-    )
+    label: Annotated[
+        list[str],
+        typer.Option(
+            "--label",
+            "-l",
+            metavar="KEY=VALUE",
+            help="Set a label on the load balancer. Can be repeated.",
+        ),
+    ] = field(default_factory=list)
 
 
 @app.command("create")
 @with_flags
 def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: BalancerFlags) -> None:
-    """Make a load balancer."""
+    """Create a load balancer."""
     spec = LoadBalancerSpec(
         name=name,
         labels=pairs(flags.label),
@@ -176,9 +204,9 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: Balancer
 def select(
     balancer: _NAMED, selector: Annotated[list[str], typer.Argument(metavar="LABEL=VALUE...")]
 ) -> None:
-    """Lead to the tasks with these labels from now on, and to no others: blue becomes green.
+    """Replace the selector of a load balancer.
 
-    Connections that are open go on.
+    Use this to switch a blue-green deployment. Established connections are not interrupted.
     """
     with _changed(balancer) as spec:
         spec.ClearField("selector")
@@ -190,9 +218,11 @@ def weigh(
     balancer: _NAMED,
     weights: Annotated[list[str] | None, typer.Argument(metavar="[LABEL=VALUE:WEIGHT...]")] = None,
 ) -> None:
-    """Give tasks with a label so many times as many new connections as others, from now on.
+    """Set the traffic weights of a load balancer.
 
-    Without any weight, all tasks get the same again. Connections that are open go on.
+    A task with a listed label receives new connections in proportion to its weight; other tasks
+    have weight 1. Without arguments, the weights are cleared. Established connections are not
+    interrupted.
     """
     with _changed(balancer) as spec:
         spec.ClearField("weights")
@@ -201,7 +231,7 @@ def weigh(
 
 @contextlib.contextmanager
 def _changed(balancer: str) -> Iterator[LoadBalancerSpec]:
-    """Give a load balancer's spec to change; say who is behind it then."""
+    """Yield a load balancer's spec to edit, then update it and print its ready task count."""
     with SyncClient.connect() as client:
         row = client.load_balancer(balancer).load_balancer
         yield row.spec
@@ -213,7 +243,7 @@ def _changed(balancer: str) -> Iterator[LoadBalancerSpec]:
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the load balancers, with how many tasks are behind each, or why none is."""
+    """List load balancers."""
     with SyncClient.connect() as client:
         balancers = client.load_balancers()
     render.listing(balancers, _COLUMNS, lambda row: row.load_balancer.id, flags)
@@ -222,14 +252,14 @@ def ls(flags: ListFlags) -> None:
 @app.command("inspect")
 @with_flags
 def inspect(balancer: _NAMED, flags: InspectFlags) -> None:
-    """Print one load balancer, whole."""
+    """Display detailed information on a load balancer."""
     with SyncClient.connect() as client:
         render.inspect(client.load_balancer(balancer), flags.output)
 
 
 @app.command("rm")
 def rm(balancers: Annotated[list[str], typer.Argument(metavar="BALANCER...")]) -> None:
-    """Forget load balancers; the tasks behind them stay."""
+    """Remove one or more load balancers. Their tasks keep running."""
     with SyncClient.connect() as client:
         for balancer in balancers:
             client.remove_load_balancer(balancer)

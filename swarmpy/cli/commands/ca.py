@@ -45,20 +45,28 @@ def ca(
     ] = False,
     pause: Annotated[
         bool,
-        typer.Option("--pause", help="Stop once both roots are trusted, to replace credentials."),
+        typer.Option(
+            "--pause",
+            help="Pause once both roots are trusted, so that credentials can be replaced.",
+        ),
     ] = False,
     detach: Annotated[
-        bool, typer.Option("--detach", "-d", help="Do not wait for the rotation.")
+        bool, typer.Option("--detach", "-d", help="Do not wait for the rotation to finish.")
     ] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print no progress.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Suppress progress output.")] = False,
     timeout: Annotated[
         float | None,
-        typer.Option(parser=duration_s, metavar="DURATION", help="Stop waiting after this long."),
+        typer.Option(
+            parser=duration_s, metavar="DURATION", help="Maximum time to wait for the rotation."
+        ),
     ] = None,
 ) -> None:
-    """Print the CA certificate; during a rotation, both trusted ones. Progress goes to stderr."""
+    """Display or rotate the root CA certificate.
+
+    During a rotation, both trusted roots are printed. Progress goes to stderr.
+    """
     if not rotate and (pause or detach or timeout is not None):
-        raise typer.BadParameter("--pause, --detach and --timeout need --rotate")
+        raise typer.BadParameter("--pause, --detach and --timeout require --rotate")
     with SyncClient.connect() as client:
         cluster = client.rotate_ca(pause=pause) if rotate else client.cluster()
         if rotate and not detach:

@@ -1,4 +1,4 @@
-"""`swarmpy cluster`: the swarm itself."""
+"""`swarmpy cluster`: inspects and updates swarm-wide settings."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS, enforces_pod_security
 from swarmpy.errors import InvalidInput
 
-app = noun("The swarm itself: its id and its settings.")
+app = noun("Manage swarm settings.")
 
 
 @app.command("inspect")
 @with_flags
 def inspect(flags: InspectFlags) -> None:
-    """Print the swarm, whole; its keys never come out."""
+    """Display detailed information on the swarm. Private keys are never included."""
     with SyncClient.connect() as client:
         render.inspect(client.cluster(), flags.output)
 
 
 @dataclass(frozen=True, slots=True)
 class UpdateFlags(ClusterFlags):
-    """What can be changed while the swarm runs."""
+    """Settings that can be changed on a running swarm."""
 
     autolock: Annotated[
         bool | None,
         typer.Option(
             "--autolock/--no-autolock",
-            help="Whether managers that start again wait for swarmpy unlock.",
+            help="Require swarmpy unlock after a manager restarts.",
             show_default=False,
         ),
     ] = None
@@ -45,15 +45,22 @@ class UpdateFlags(ClusterFlags):
         bool | None,
         typer.Option(
             "--rebalance/--no-rebalance",
-            help="Whether tasks move by themselves to be spread better.",
+            help="Move tasks automatically to spread services more evenly.",
             show_default=False,
         ),
     ] = None
     rebalance_moves: Annotated[
-        int, typer.Option(min=1, help="So many of them at once, in the whole swarm.")
+        int,
+        typer.Option(
+            min=1, help="Maximum number of concurrent moves in the swarm, with --rebalance."
+        ),
     ] = 1
     share_host: Annotated[
-        Texts, many("HOST", "Let every namespace route this host; '*' is routes without a host.")
+        Texts,
+        many(
+            "HOST",
+            "Allow every namespace to route this host; '*' stands for routes without a host.",
+        ),
     ] = none()
     unshare_host: Annotated[Texts, many("HOST", "Stop sharing this host.")] = none()
     default_pod_security: Annotated[
@@ -68,7 +75,7 @@ class UpdateFlags(ClusterFlags):
 @app.command("update")
 @with_flags
 def update(flags: UpdateFlags) -> None:
-    """Change settings of the swarm."""
+    """Update the swarm."""
     settings = flags.cluster_settings()
     if flags.rebalance is not None:
         settings.rebalance.automatic = flags.rebalance
@@ -113,7 +120,7 @@ def _warn_of_old_managers(client: SyncClient) -> None:
         if node.HasField("manager") and not enforces_pod_security(node):
             render.warn(
                 f"manager {node.description.hostname} runs an older version and enforces no "
-                "Pod Security Standard while it leads; upgrade it"
+                "Pod Security Standard while it is the leader; upgrade it"
             )
 
 
@@ -121,10 +128,10 @@ def _set_autolock(client: SyncClient, *, autolock: bool) -> None:
     key = client.unlock_key()
     if not autolock:
         client.update_cluster(autolock=False)
-        render.say("✔ autolock is off: managers start again by themselves")
+        render.say("✔ autolock is off: managers restart without an unlock key")
         return
     if key:
-        render.say("autolock was on already")
+        render.say("autolock is already on")
     else:
         with unlock_key.new_key() as key:
             client.update_cluster(autolock=True, unlock_key=key)

@@ -18,7 +18,7 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import AccountCredential
 
-app = noun("Credentials of accounts, as made by swarmpy kubectl create token.")
+app = noun("Manage account credentials.\n\nCreate one with swarmpy kubectl create token.")
 
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
 _IN_KUBECONFIG = re.compile(rb"client-certificate-data\W+([A-Za-z0-9+/]+)")
@@ -36,10 +36,14 @@ _COLUMNS: Columns[AccountCredential] = {
 def ls(
     flags: ListFlags,
     account: Annotated[
-        str, typer.Argument(metavar="[ACCOUNT]", help="NAMESPACE:NAME, or an id; default: all.")
+        str,
+        typer.Argument(metavar="[ACCOUNT]", help="NAMESPACE:NAME or an ID. Default: all accounts."),
     ] = "",
 ) -> None:
-    """List the credentials that have not expired. Those from older versions have no record."""
+    """List unexpired credentials.
+
+    Credentials that were issued by older versions are not recorded, so they are not listed.
+    """
     with SyncClient.connect() as client:
         rows = client.credentials(account)
     render.listing(rows, _COLUMNS, lambda row: row.credential.id, flags)
@@ -51,14 +55,18 @@ def revoke(
         str,
         typer.Argument(
             metavar="ID|FILE",
-            help="An id or a unique prefix; or an identity file, certificate or kubeconfig.",
+            help="An ID or unique ID prefix, or an identity file, certificate or kubeconfig.",
         ),
     ],
     account: Annotated[
-        str, typer.Option(metavar="NAMESPACE:NAME", help="Needed for an id that is not listed.")
+        str,
+        typer.Option(
+            metavar="NAMESPACE:NAME",
+            help="Account of the credential. Required for an ID that is not listed.",
+        ),
     ] = "",
 ) -> None:
-    """Refuse one credential from now on. The account and its other credentials stay valid."""
+    """Revoke a credential. The account and its other credentials stay valid."""
     is_file = Path(credential).exists() or "/" in credential or "." in credential
     pem = _certificate_in(credential) if is_file else b""
     with SyncClient.connect() as client:
@@ -74,7 +82,7 @@ def _certificate_in(file: str) -> bytes:
     embedded = _IN_KUBECONFIG.findall(data)
     if len(embedded) > 1:
         raise InvalidInput(
-            f"{file} holds the credentials of {len(embedded)} users",
+            f"{file} contains the credentials of {len(embedded)} users",
             remedy="extract one: kubectl config view --minify --raw",
         )
     try:
@@ -83,6 +91,7 @@ def _certificate_in(file: str) -> bytes:
         found = None
     if found is None:
         raise InvalidInput(
-            f"{file} holds no certificate", remedy="give a file from swarmpy kubectl create token"
+            f"{file} contains no certificate",
+            remedy="use a file created by swarmpy kubectl create token",
         )
     return found[0]

@@ -1,4 +1,4 @@
-"""`swarmpy cronjob`: jobs that run whenever a schedule says so."""
+"""`swarmpy cronjob`: manages jobs that run on a schedule."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from swarmpy.pb.specs_pb2 import (
     TaskSpec,
 )
 
-app = noun("Cron jobs. CRONJOB is an id, a unique prefix of one, or a name.")
+app = noun("Manage cron jobs.\n\nCRONJOB is an ID, a unique ID prefix or a name.")
 
 CronJobArgument = Annotated[str, typer.Argument(metavar="CRONJOB")]
 
@@ -36,17 +36,20 @@ CronJobArgument = Annotated[str, typer.Argument(metavar="CRONJOB")]
 @with_flags
 def create(
     schedule: Annotated[
-        str, typer.Argument(metavar="SCHEDULE", help="'*/5 * * * *', @hourly or alike.")
+        str,
+        typer.Argument(metavar="SCHEDULE", help="Cron schedule (e.g. '*/5 * * * *' or @hourly)."),
     ],
     image: Annotated[str, typer.Argument(metavar="IMAGE")],
     argv: Annotated[
         list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
     ] = None,
-    name: Annotated[str, typer.Option(help="Default: the image's.", show_default=False)] = "",
+    name: Annotated[
+        str, typer.Option(help="Cron job name. Default: the image name.", show_default=False)
+    ] = "",
     *,
     flags: CreateFlags,
 ) -> None:
-    """Run a job whenever a schedule says so."""
+    """Create a cron job."""
     container = ContainerSpec(name="main", image=image, args=argv or [])
     job = ServiceSpec(
         replicated_job=ReplicatedJobMode(completions=1), task=TaskSpec(containers=[container])
@@ -62,7 +65,7 @@ def create(
 @app.command("update", context_settings=ADDS)
 @with_flags
 def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
-    """Change a cron job as given; runs that were started go on as they are."""
+    """Update a cron job. Runs that have already started are not affected."""
 
     def change(spec: CronJobSpec) -> None:
         spec.schedule = flags.schedule or spec.schedule
@@ -93,7 +96,7 @@ _COLUMNS: Columns[CronJobSummary] = {
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the cron jobs."""
+    """List cron jobs."""
     with SyncClient.connect() as client:
         cron_jobs = client.cron_jobs()
     render.listing(cron_jobs, _COLUMNS, lambda one: one.cron_job.id, flags)
@@ -102,7 +105,7 @@ def ls(flags: ListFlags) -> None:
 @app.command("inspect")
 @with_flags
 def inspect(cron_job: CronJobArgument, flags: InspectFlags) -> None:
-    """Print one cron job with its runs, whole."""
+    """Display detailed information on a cron job and its runs."""
     with SyncClient.connect() as client:
         render.inspect(client.cron_job(cron_job), flags.output)
 
@@ -121,10 +124,10 @@ def _took(run: Service) -> str:
 
 _RUN_COLUMNS: Columns[Service] = {
     "NAME": lambda row: row.spec.name,
-    "SCHEDULED": lambda row: time.moment(row.scheduled_at_ms) if row.scheduled_at_ms else "by hand",
+    "SCHEDULED": lambda row: time.moment(row.scheduled_at_ms) if row.scheduled_at_ms else "manual",
     "STATE": _state,
     "STARTED": lambda row: time.age(row.job.started_at_ms),
-    "TOOK": _took,
+    "DURATION": _took,
     "MESSAGE": lambda row: row.job.message,
 }
 
@@ -132,7 +135,7 @@ _RUN_COLUMNS: Columns[Service] = {
 @app.command("runs")
 @with_flags
 def runs(cron_job: CronJobArgument, flags: ListFlags) -> None:
-    """List the runs that are kept, oldest first."""
+    """List the retained runs of a cron job, oldest first."""
     with SyncClient.connect() as client:
         found = list(client.cron_job(cron_job).runs)
     render.listing(found, _RUN_COLUMNS, lambda run: run.id, flags)
@@ -141,7 +144,7 @@ def runs(cron_job: CronJobArgument, flags: ListFlags) -> None:
 @app.command("run")
 @with_flags
 def run(cron_job: CronJobArgument, flags: WaitFlags) -> None:
-    """Start one run now, whatever the schedule says, and wait until it has completed."""
+    """Run a cron job now and wait for it to complete."""
     with SyncClient.connect() as client:
         started = client.run_cron_job(cron_job)
         render.say(f"{started.id} {started.spec.name}")
@@ -150,19 +153,19 @@ def run(cron_job: CronJobArgument, flags: WaitFlags) -> None:
 
 @app.command("suspend")
 def suspend(cron_job: CronJobArgument) -> None:
-    """Start no more runs; those that run go on."""
+    """Suspend a cron job. Active runs continue."""
     _change(cron_job, lambda spec: setattr(spec, "suspend", True))
 
 
 @app.command("resume")
 def resume(cron_job: CronJobArgument) -> None:
-    """Start runs again, from the next time of the schedule on."""
+    """Resume a cron job from its next scheduled time."""
     _change(cron_job, lambda spec: setattr(spec, "suspend", False))
 
 
 @app.command("rm")
 def rm(cron_jobs: Annotated[list[str], typer.Argument(metavar="CRONJOB...")]) -> None:
-    """Stop and forget cron jobs with all their runs."""
+    """Remove one or more cron jobs and all their runs."""
     with SyncClient.connect() as client:
         for cron_job in cron_jobs:
             client.remove_cron_job(cron_job)

@@ -1,4 +1,4 @@
-"""`swarmpy events`: what happened."""
+"""`swarmpy events`: lists and follows events."""
 
 from __future__ import annotations
 
@@ -29,12 +29,17 @@ _COLUMNS: Columns[Event] = {
 @app.command()
 def events(
     ref: Annotated[
-        str, typer.Argument(metavar="[OBJECT]", help="Id or name; none is all.", show_default=False)
+        str,
+        typer.Argument(
+            metavar="[OBJECT]",
+            help="ID or name of an object. Default: all objects.",
+            show_default=False,
+        ),
     ] = "",
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with new ones.")] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Follow new events.")] = False,
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Show what happened, the oldest first."""
+    """List events, oldest first."""
     with SyncClient.connect() as client:
         past = client.events(ref)
         render.show(past, _COLUMNS, output, plain)

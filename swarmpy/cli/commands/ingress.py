@@ -1,7 +1,4 @@
-"""`swarmpy ingress`: HTTP requests, and the services that answer them.
-
-What the tasks behind routes did between two looks at the routers.
-"""
+"""`swarmpy ingress`: inspects HTTP routes and their traffic, and configures ACME."""
 
 from __future__ import annotations
 
@@ -31,7 +28,7 @@ from swarmpy.pb.specs_pb2 import AcmeSettings, ClusterSpec
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """One task, over all routers."""
+    """Request and failure rates of one task, summed over all ingress routers."""
 
     task: str
     requests_per_s: float
@@ -39,7 +36,7 @@ class Rate:
     now: UpstreamReport
 
     def plain(self) -> dict[str, Any]:
-        """Return it for programs."""
+        """Return the values for JSON and YAML output."""
         return {
             "task": self.task,
             "requests_per_s": round(self.requests_per_s, 3),
@@ -49,7 +46,10 @@ class Rate:
 
 
 def rates(before: GetIngressResponse, now: GetIngressResponse, interval_s: float) -> list[Rate]:
-    """Return the tasks, the busiest first. A router that began anew counts from 0."""
+    """Return per-task rates between two samples, busiest first.
+
+    A router's counters reset when it restarts, so negative differences are clamped to 0.
+    """
     names = {task.id: task_name(task) for task in now.tasks}
     earlier = _by_id(before)
     found = []
@@ -73,7 +73,7 @@ def _by_id(answer: GetIngressResponse) -> dict[str, UpstreamReport]:
 
 
 app = noun(
-    "Routes of HTTP requests to services. ROUTE is an id, a unique prefix of one, or a name."
+    "Inspect HTTP routes and configure ACME.\n\nROUTE is an ID, a unique ID prefix or a name."
 )
 
 INTERVAL_S = 2.0
@@ -84,7 +84,7 @@ def _asks(route: RouteSpec) -> str:
 
 
 def _leads_to(route: RouteSpec) -> str:
-    """Return `shop_web:80`, or `shop_web:80 90%, shop_next:80 10%`."""
+    """Format a route's backends: `shop_web:80`, or `shop_web:80 90%, shop_next:80 10%`."""
     shares = weighted(route.backends)
     total = sum(weight for _, weight in shares)
     gets = [(one, f" {100 * weight / total:.3g}%" * (len(shares) > 1)) for one, weight in shares]
@@ -100,7 +100,7 @@ _COLUMNS: Columns[RouteSummary] = {
     "TASKS": lambda row: str(row.tasks_ready),
     "TLS": lambda row: row.route.spec.tls.WhichOneof("certificate") or "",
     "AGE": lambda row: time.age(row.route.created_at_ms),
-    "TROUBLE": lambda row: "; ".join(row.troubles),
+    "MESSAGE": lambda row: "; ".join(row.troubles),
 }
 _RATES: Columns[Rate] = {
     "TASK": lambda row: row.task,
@@ -108,7 +108,7 @@ _RATES: Columns[Rate] = {
     "FAILURES/S": lambda row: f"{row.failures_per_s:.1f}",
     "IN FLIGHT": lambda row: str(row.now.in_flight),
     "FIRST BYTE": lambda row: _milliseconds(row.now.latency_s),
-    "OUT": lambda row: row.now.ejected,
+    "EJECTED": lambda row: row.now.ejected,
 }
 
 
@@ -119,11 +119,13 @@ def _milliseconds(seconds: float) -> str:
 @app.command("ls")
 @with_flags
 def ls(
-    stack: Annotated[str, typer.Option(help="Only this stack's.", show_default=False)] = "",
+    stack: Annotated[
+        str, typer.Option(help="List only the routes of this stack.", show_default=False)
+    ] = "",
     *,
     flags: ListFlags,
 ) -> None:
-    """List the routes, in the order in which they are tried."""
+    """List routes in the order in which they are matched."""
     with SyncClient.connect() as client:
         routes = client.routes(stack=stack)
     render.listing(routes, _COLUMNS, lambda one: one.route.id, flags)
@@ -132,14 +134,17 @@ def ls(
 @app.command("inspect")
 @with_flags
 def inspect(route: Annotated[str, typer.Argument(metavar="ROUTE")], flags: InspectFlags) -> None:
-    """Print one route, whole, with what is wrong with it."""
+    """Display detailed information on a route, including its problems."""
     with SyncClient.connect() as client:
         render.inspect(client.route(route), flags.output)
 
 
 @app.command("top")
 def top(output: FormatOption = Format.TABLE) -> None:
-    """Show how the tasks behind routes do; on a terminal, until Ctrl-C."""
+    """Display request statistics for the tasks behind routes.
+
+    On a terminal, the table refreshes until you press Ctrl-C.
+    """
     with SyncClient.connect() as client:
         samples = client.watch_ingress(INTERVAL_S)
         before = next(samples)
@@ -153,24 +158,30 @@ def top(output: FormatOption = Format.TABLE) -> None:
                 before = now
                 update(
                     [[column(row) for column in _RATES.values()] for row in rows],
-                    f"{len(now.nodes)} routers, {len(now.silent_ids)} silent",
+                    f"{len(now.nodes)} routers, {len(now.silent_ids)} not responding",
                 )
 
 
 @app.command("explain")
 def explain(
     url: Annotated[str, typer.Argument(metavar="URL")],
-    method: Annotated[str, typer.Option(help="Of the request.")] = "GET",
+    method: Annotated[str, typer.Option(help="HTTP method of the request.")] = "GET",
     header: Annotated[
         list[str] | None,
-        typer.Option("--header", "-H", metavar="NAME=VALUE", show_default=False),
+        typer.Option(
+            "--header",
+            "-H",
+            metavar="NAME=VALUE",
+            show_default=False,
+            help="Request header. Can be repeated.",
+        ),
     ] = None,
     client_address: Annotated[
-        str, typer.Option("--client", help="Address that it comes from.", show_default=False)
+        str, typer.Option("--client", help="Client IP address of the request.", show_default=False)
     ] = "",
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Say which route a request takes and why, and which tasks may answer it."""
+    """Explain which route matches a URL and which tasks can serve it."""
     with SyncClient.connect() as client:
         explanation = client.explain_url(
             url, method=method, headers=pairs(header or []), client=client_address
@@ -186,7 +197,7 @@ def _print(explanation: UrlExplanation) -> None:
     if explanation.certificate:
         render.say(f"certificate for {explanation.certificate}")
     for other in explanation.routes[1:]:
-        render.say(f"  {other.name} wants it too, because of {in_words(other.matches[0])}")
+        render.say(f"  {other.name} also matches, on {in_words(other.matches[0])}")
     if not explanation.routes:
         return
     weights = {one.pool_id: one.weight for one in explanation.routes[0].shares}
@@ -205,29 +216,35 @@ def _names(tasks: Iterable[Task]) -> Mapping[str, str]:
 
 def _standing(report: UpstreamReport | None) -> str:
     if report is None or not report.requests:
-        return "not asked yet"
+        return "no requests yet"
     if report.ejected:
-        return f"gets nothing now: {report.ejected}"
+        return f"ejected: {report.ejected}"
     latency = _milliseconds(report.latency_s)
     return f"score {report.score:.3g}: first byte after {latency}, {report.in_flight} in flight"
 
 
 @app.command("acme")
 def acme(
-    email: Annotated[str, typer.Option(help="Told when something is wrong.")] = "",
+    email: Annotated[
+        str, typer.Option(help="Contact address for notices from the certificate authority.")
+    ] = "",
     directory: Annotated[
-        str, typer.Option(metavar="URL", help="Of the ACME server; default: Let's Encrypt's.")
+        str, typer.Option(metavar="URL", help="ACME directory URL. Default: Let's Encrypt.")
     ] = "",
     ca_file: Annotated[
         Path | None,
-        typer.Option(help="Whom to trust there: PEM; default: as the system.", show_default=False),
+        typer.Option(
+            help="PEM file with the CA certificates to trust for the ACME server. Default: "
+            "the system trust store.",
+            show_default=False,
+        ),
     ] = None,
 ) -> None:
-    """Say who signs the certificates of routes with `tls: acme`."""
+    """Configure the ACME issuer for routes with `tls: acme`."""
     settings = AcmeSettings(directory=directory, email=email)
     if ca_file is not None:
         settings.ca_certificates_pem = read_given(str(ca_file))
     with SyncClient.connect() as client:
         client.update_cluster(ClusterSpec(acme=settings))
     whom = directory or "Let's Encrypt"
-    render.say(f"✔ certificates are asked of {whom}")
+    render.say(f"✔ certificates will be requested from {whom}")

@@ -1,4 +1,4 @@
-"""`swarmpy swarm join-token`: a token as Docker gives them, but with an end."""
+"""`swarmpy swarm join-token`: Docker's command for join tokens, except that tokens expire."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ app = verb()
 def join_token(
     role: Annotated[str, typer.Argument(metavar="worker|manager")],
     rotate: Annotated[
-        bool, typer.Option("--rotate", help="Take back the ones for this role that are out.")
+        bool, typer.Option("--rotate", help="Revoke the existing tokens for this role first.")
     ] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the token.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only display the token.")] = False,
 ) -> None:
-    """Make a token for 100 machines and an hour; `swarmpy token create` makes others."""
+    """Create a join token that is valid for 100 nodes and one hour.
+
+    Use swarmpy token create for other limits.
+    """
     if rotate and role in token.ROLES:
         with SyncClient.connect() as client:
             for known in client.tokens():

@@ -1,7 +1,4 @@
-"""`swarmpy network`: networks that services attach to.
-
-`swarmpy network top`: which tasks the traffic is of.
-"""
+"""`swarmpy network`: manages networks and shows per-task traffic."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ from swarmpy.pb.specs_pb2 import NetworkSpec
 
 @with_flags
 def top(flags: ListFlags) -> None:
-    """List what each task receives and sends on its networks now, the busiest first."""
+    """Display the current network traffic of each task, busiest first."""
     with SyncClient.connect() as client:
         tasks = {task.id: task for task in client.tasks()}
         hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
@@ -48,7 +45,10 @@ def top(flags: ListFlags) -> None:
     render.listing(uses, columns, lambda use: use.task_id, flags)
 
 
-app = noun("Networks. NETWORK is an id, a unique prefix of one, or a name.")
+app = noun(
+    "Manage networks and check connectivity between nodes.\n\nNETWORK is an "
+    "ID, a unique ID prefix or a name."
+)
 
 _COLUMNS: Columns[Network] = {
     "ID": lambda row: row.id,
@@ -62,7 +62,7 @@ _COLUMNS: Columns[Network] = {
 
 @dataclass(frozen=True, slots=True)
 class NetworkFlags:
-    """What a network is."""
+    """Flags of `network create`."""
 
     driver: Annotated[
         str,
@@ -70,19 +70,23 @@ class NetworkFlags:
             "--driver",
             "-d",
             metavar="overlay|bridge|host",
-            help="Default: an overlay on every node that can make one.",
+            help="Network driver. Default: overlay, on every node that supports it.",
         ),
     ] = ""
     subnet: Annotated[
         list[str],
         typer.Option(
-            metavar="CIDR", help="Default: one is chosen. Of IPv4, of IPv6, or one of each."
+            metavar="CIDR",
+            help="Subnet in CIDR format; at most one IPv4 and one IPv6 subnet. Default: "
+            "allocated automatically.",
         ),
     ] = field(default_factory=list)
-    ipv6: Annotated[bool, typer.Option("--ipv6", help="IPv6 addresses, too.")] = False
-    internal: Annotated[bool, typer.Option("--internal", help="No way out.")] = False
+    ipv6: Annotated[bool, typer.Option("--ipv6", help="Enable IPv6 in addition to IPv4.")] = False
+    internal: Annotated[
+        bool, typer.Option("--internal", help="Restrict external access from the network.")
+    ] = False
     attachable: Annotated[
-        bool, typer.Option("--attachable", help="Also for containers that are no tasks.")
+        bool, typer.Option("--attachable", help="Allow standalone containers to attach.")
     ] = False
     opt: Annotated[
         list[str],
@@ -90,18 +94,24 @@ class NetworkFlags:
             "--opt",
             "-o",
             metavar="KEY=VALUE",
-            help="encrypted=false, mtu=1400. May be given often.",
+            help="Set a driver option (encrypted=false, mtu=1400). Can be repeated.",
         ),
     ] = field(default_factory=list)
-    label: Annotated[list[str], typer.Option("--label", "-l", metavar="KEY=VALUE")] = field(
-        default_factory=list
-    )
+    label: Annotated[
+        list[str],
+        typer.Option(
+            "--label",
+            "-l",
+            metavar="KEY=VALUE",
+            help="Set a label on the network. Can be repeated.",
+        ),
+    ] = field(default_factory=list)
 
 
 @app.command("create")
 @with_flags
 def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: NetworkFlags) -> None:
-    """Make a network."""
+    """Create a network."""
     spec = NetworkSpec(
         name=name,
         driver=flags.driver,
@@ -121,8 +131,8 @@ def _read_subnets(subnets: Sequence[str], spec: NetworkSpec) -> None:
         name = "ipv6_subnet" if ":" in subnet else "subnet"
         if getattr(spec, name):
             raise InvalidInput(
-                f"--subnet {subnet}: a network has one IPv4 and one IPv6 subnet",
-                remedy="make a network for each",
+                f"--subnet {subnet}: a network can have only one IPv4 and one IPv6 subnet",
+                remedy="create a separate network for each subnet",
             )
         setattr(spec, name, subnet)
 
@@ -137,14 +147,14 @@ def _read_options(options: Sequence[str], spec: NetworkSpec) -> None:
         else:
             raise InvalidInput(
                 f"--opt {text}: expected encrypted=true|false or mtu=BYTES",
-                remedy="correct it, or leave it out",
+                remedy="correct or remove the option",
             )
 
 
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the networks."""
+    """List networks."""
     with SyncClient.connect() as client:
         networks = client.networks()
     render.listing(networks, _COLUMNS, lambda row: row.id, flags)
@@ -155,7 +165,10 @@ def ls(flags: ListFlags) -> None:
 def inspect(
     network: Annotated[str, typer.Argument(metavar="NETWORK")], flags: InspectFlags
 ) -> None:
-    """Print one network, whole: who is on it, where, and what encrypts it there."""
+    """Display detailed information on a network.
+
+    The output includes the attached tasks, their nodes and the encryption that each node uses.
+    """
     with SyncClient.connect() as client:
         row = _find(client.networks(), network)
         tasks = client.tasks()
@@ -188,23 +201,29 @@ def _find(networks: Sequence[Network], reference: str) -> Network:
     found = found or [row for row in networks if row.id.startswith(reference)]
     if len(found) == 1:
         return found[0]
-    what = f"{len(found)} networks have an id" if found else "no network has a name or an id"
-    raise NotFound(f"{what} that begins with {reference!r}", remedy="swarmpy network ls")
+    what = f"{len(found)} networks have an ID" if found else "no network has a name or an ID"
+    raise NotFound(f"{what} that starts with {reference!r}", remedy="swarmpy network ls")
 
 
 @app.command("attach")
 def attach(
     network: Annotated[str, typer.Argument(metavar="NETWORK")],
     name: Annotated[str, typer.Argument(metavar="NAME")],
-    node: Annotated[str, typer.Option(help="Default: this one.", show_default=False)] = "",
+    node: Annotated[
+        str,
+        typer.Option(
+            help="Node that will run the containers. Default: the local node.", show_default=False
+        ),
+    ] = "",
 ) -> None:
-    """Make a place with a name for containers that are no tasks; print it for docker run --network.
+    """Create a network attachment for standalone containers.
 
-    Asked again, it prints the same. `swarmpy service rm NAME` gives the place up.
+    Prints the value to pass to docker run --network. Repeating the command prints the same value.
+    Remove the attachment with `swarmpy service rm NAME`.
     """
     where = node or node_id_here()
     if not where:
-        raise InvalidInput("this machine is no node", remedy="name one with --node")
+        raise InvalidInput("this host is not a swarm node", remedy="specify a node with --node")
     with SyncClient.connect() as client:
         wanted = attachment(name, _find(client.networks(), network).spec, client.node(where).id)
         try:
@@ -219,7 +238,7 @@ def attach(
 
 @app.command("rm")
 def rm(networks: Annotated[list[str], typer.Argument(metavar="NETWORK...")]) -> None:
-    """Forget networks that no service is attached to."""
+    """Remove one or more networks that no service uses."""
     with SyncClient.connect() as client:
         for network in networks:
             client.remove_network(network)

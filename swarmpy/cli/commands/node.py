@@ -1,4 +1,4 @@
-"""`swarmpy node`: the machines of the swarm."""
+"""`swarmpy node`: manages the nodes of the swarm."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from swarmpy.pb.types_pb2 import (
     NodeState,
 )
 
-app = noun("Machines of the swarm. NODE is an id, a unique prefix of one, or a hostname.")
+app = noun("Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname.")
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE")]
 NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE...")]
@@ -66,7 +66,7 @@ class _Row:
 
     @property
     def heard(self) -> str:
-        """What gossip says of it, and since when: "alive 12m"."""
+        """The node's gossip state and its age, for example "alive 12m"."""
         if self.gossip is None:
             return ""
         state = word(GossipState.DESCRIPTOR, self.gossip.state)
@@ -106,14 +106,14 @@ def _state(node: Node) -> str:
     if is_incompatible(node):
         return f"{state} (incompatible version)"
     if node.status.engine_silence:
-        return f"{state} (engine silent)"
+        return f"{state} (engine unresponsive)"
     return f"{state} (disk full)" if node.status.disk_pressure else state
 
 
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the nodes; the one that answers is marked with *."""
+    """List nodes in the swarm. The local node is marked with *."""
     with SyncClient.connect() as client:
         answer = client.nodes()
     here = node_id_here()
@@ -141,7 +141,7 @@ def _plainly(row: _Row) -> dict[str, object]:
 @app.command("ps")
 @with_flags
 def ps(node: NodeArgument, flags: ListFlags) -> None:
-    """List the tasks that a node has."""
+    """List the tasks on a node."""
     with SyncClient.connect() as client:
         show_tasks(client, client.tasks(node=node), flags)
 
@@ -149,7 +149,7 @@ def ps(node: NodeArgument, flags: ListFlags) -> None:
 @app.command("inspect")
 @with_flags
 def inspect(node: NodeArgument, flags: InspectFlags) -> None:
-    """Print one node, whole, with what gossip says of it."""
+    """Display detailed information on a node, including its gossip state."""
     with SyncClient.connect() as client:
         found, answer = client.node(node), client.nodes()
     gossip = next((one for one in answer.gossip if one.node_id == found.id), None)
@@ -158,7 +158,7 @@ def inspect(node: NodeArgument, flags: InspectFlags) -> None:
 
 
 def _gossip(said: NodeGossip | None) -> dict[str, object] | None:
-    """Show the hash as nodes compare it: people look whether two are the same."""
+    """Return the gossip state, with the table hash in hex so that nodes are easy to compare."""
     if said is None:
         return None
     return {**plain(said), "table_hash": f"{said.table_hash:016x}"}
@@ -166,34 +166,37 @@ def _gossip(said: NodeGossip | None) -> dict[str, object] | None:
 
 @dataclass(frozen=True, slots=True)
 class UpdateFlags:
-    """What is left out stays as it is."""
+    """Flags of `node update`. Omitted flags leave the node unchanged."""
 
     availability: Annotated[
-        str, typer.Option(metavar="active|pause|drain", help="Whether it takes and keeps tasks.")
+        str, typer.Option(metavar="active|pause|drain", help="Availability of the node.")
     ] = ""
-    role: Annotated[str, typer.Option(metavar="worker|manager")] = ""
-    label: Annotated[Texts, many("KEY=VALUE", "Label to give.", "--label", "-l")] = none()
-    label_rm: Annotated[Texts, many("KEY", "Label to take away.")] = none()
+    role: Annotated[str, typer.Option(metavar="worker|manager", help="Role of the node.")] = ""
+    label: Annotated[Texts, many("KEY=VALUE", "Add or update a node label.", "--label", "-l")] = (
+        none()
+    )
+    label_rm: Annotated[Texts, many("KEY", "Remove a node label.")] = none()
     taint: Annotated[
         Texts,
         many(
             "KEY[=VALUE]:EFFECT",
-            "Keep tasks off that do not tolerate it: no-schedule, prefer-no-schedule or "
-            "no-execute, which also sends away those that are there.",
+            "Add a taint that repels tasks without a matching toleration. EFFECT is "
+            "no-schedule, prefer-no-schedule or no-execute, which also evicts running "
+            "tasks.",
         ),
     ] = none()
-    taint_rm: Annotated[Texts, many("KEY", "Taint to take away.")] = none()
+    taint_rm: Annotated[Texts, many("KEY", "Remove a taint.")] = none()
 
 
 @app.command("update", context_settings=ADDS)
 @with_flags
 def update(node: NodeArgument, flags: UpdateFlags) -> None:
-    """Change a node's availability, role, labels or taints.
+    """Update a node's availability, role, labels or taints.
 
-    What adds may end with -add, as Docker writes it: --label-add is --label.
+    As in Docker, flags that add a value also accept the suffix -add: --label-add is --label.
     """
     if flags == UpdateFlags():
-        raise typer.BadParameter("nothing to change: swarmpy node update --help")
+        raise typer.BadParameter("nothing to change; see swarmpy node update --help")
     availability = AVAILABILITY_UNSPECIFIED
     if flags.availability:
         availability = one_of(AVAILABILITIES, flags.availability, "--availability")
@@ -216,13 +219,13 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
 
 @app.command("promote")
 def promote(nodes: NodesArgument) -> None:
-    """Make workers managers."""
+    """Promote one or more nodes to manager."""
     _set_role(nodes, NODE_ROLE_MANAGER)
 
 
 @app.command("demote")
 def demote(nodes: NodesArgument) -> None:
-    """Make managers workers."""
+    """Demote one or more nodes from manager to worker."""
     _set_role(nodes, NODE_ROLE_WORKER)
 
 
@@ -230,29 +233,47 @@ def demote(nodes: NodesArgument) -> None:
 def drain(
     nodes: NodesArgument,
     force: Annotated[
-        bool, typer.Option("--force", "-f", help="Drain also a node with data that cannot move.")
+        bool,
+        typer.Option(
+            "--force",
+            "-f",
+            help="Drain without confirmation, even if the node holds volumes that cannot move.",
+        ),
     ] = False,
 ) -> None:
-    """Move every task away from nodes and give them no new ones."""
+    """Drain one or more nodes.
+
+    Their tasks are rescheduled on other nodes, and they receive no new tasks.
+    """
     with SyncClient.connect() as client:
         ask_about_local_data(client, nodes, force=force)
         for node in nodes:
             client.update_node(node, availability=AVAILABILITY_DRAIN)
-            render.say(f"{node} drains; swarmpy node update {node} --availability active ends it")
+            render.say(
+                f"{node} is draining; to undo, run: swarmpy node update {node} "
+                "--availability active"
+            )
 
 
 @app.command("maintenance")
 def maintenance(
     node: NodeArgument,
     begin: Annotated[
-        str, typer.Option("--from", metavar="TIME", help="2026-12-01T22:00Z; left out: now.")
+        str,
+        typer.Option(
+            "--from",
+            metavar="TIME",
+            help="Start of the window (e.g. 2026-12-01T22:00Z). Default: now.",
+        ),
     ] = "",
-    lasts: Annotated[str, typer.Option("--for", metavar="DURATION", help="How long.")] = "",
-    clear: Annotated[bool, typer.Option("--clear", help="End it, or call it off.")] = False,
+    lasts: Annotated[
+        str, typer.Option("--for", metavar="DURATION", help="Length of the window.")
+    ] = "",
+    clear: Annotated[bool, typer.Option("--clear", help="End or cancel the window.")] = False,
 ) -> None:
-    """Drain a node for some time: from then until it is over it takes no tasks."""
+    """Schedule a maintenance window during which a node is drained."""
     if clear == bool(lasts) or (clear and begin):
-        raise typer.BadParameter("give --for, with or without --from; or --clear alone")
+        raise typer.BadParameter("specify either --for (optionally with --from) or --clear")
     with SyncClient.connect() as client:
         if clear:
             client.maintain_node(node, 0, 0)
@@ -269,10 +290,10 @@ def maintenance(
 def rm(
     nodes: NodesArgument,
     force: Annotated[
-        bool, typer.Option("--force", "-f", help="Also one that is not down.")
+        bool, typer.Option("--force", "-f", help="Remove a node even if it is not down.")
     ] = False,
 ) -> None:
-    """Forget nodes that are down."""
+    """Remove one or more nodes that are down."""
     with SyncClient.connect() as client:
         for node in nodes:
             client.remove_node(node, force=force)
@@ -283,4 +304,4 @@ def _set_role(nodes: list[str], role: NodeRole.ValueType) -> None:
     with SyncClient.connect() as client:
         for node in nodes:
             client.update_node(node, role=role)
-            render.say(f"{node} becomes a {word(NodeRole.DESCRIPTOR, role)}")
+            render.say(f"{node} will become a {word(NodeRole.DESCRIPTOR, role)}")

@@ -1,4 +1,4 @@
-"""`swarmpy rebalance`: tasks move to where they had better run."""
+"""`swarmpy rebalance`: moves tasks to spread services more evenly."""
 
 from __future__ import annotations
 
@@ -21,23 +21,26 @@ app = verb()
 
 @app.command()
 def rebalance(
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would move.")] = False,
-    most: Annotated[int, typer.Option(min=1, help="Moves at most.")] = 100,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show the moves without making them.")
+    ] = False,
+    most: Annotated[int, typer.Option(min=1, help="Maximum number of tasks to move.")] = 100,
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Move tasks where that spreads their services better, as fast as budgets allow.
+    """Redistribute tasks across nodes.
 
-    Nodes that came after their tasks were placed are empty until something moves there.
+    Tasks move if that spreads their service more evenly, as fast as disruption budgets allow. Use
+    this after adding nodes: running tasks do not move to a new node on their own.
     """
     with SyncClient.connect() as client:
         moves = client.rebalance(dry_run=dry_run, most=most)
         nodes = {node.id: node for node in client.nodes().nodes}
     if output is Format.TABLE and not moves:
-        render.say("nothing would be spread better elsewhere")
+        render.say("no move would improve the balance")
         return
     render.show(moves, _columns(nodes), output, plain)
     if output is Format.TABLE and not dry_run:
-        render.say("they move as fast as their services allow; swarmpy events tells of each")
+        render.say("tasks move as fast as their disruption budgets allow; see swarmpy events")
 
 
 def _columns(nodes: dict[str, Node]) -> Columns[TaskMove]:

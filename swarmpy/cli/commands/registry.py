@@ -1,4 +1,4 @@
-"""`swarmpy registry`: how nodes log in to the registries that images come from."""
+"""`swarmpy registry`: manages the credentials that nodes use to pull images."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.pb.objects_pb2 import RegistryCredential
 
-app = noun("Registries. Passwords reach only nodes with a task whose image is there.")
+app = noun(
+    "Manage registry credentials.\n\nA password is sent only to nodes that "
+    "have a task with an image from that registry."
+)
 
 _COLUMNS: Columns[RegistryCredential] = {
     "REGISTRY": lambda row: row.registry,
@@ -28,12 +31,15 @@ RegistryArgument = Annotated[str, typer.Argument(metavar="REGISTRY", help="HOST 
 @app.command("login")
 def login(
     registry: RegistryArgument,
-    username: Annotated[str, typer.Option("--username", "-u")],
+    username: Annotated[str, typer.Option("--username", "-u", help="Username.")],
     password_stdin: Annotated[
-        bool, typer.Option("--password-stdin", help="Read it from stdin; else it is asked for.")
+        bool,
+        typer.Option(
+            "--password-stdin", help="Read the password from stdin instead of prompting for it."
+        ),
     ] = False,
 ) -> None:
-    """Let every node that pulls from a registry log in there so."""
+    """Store the credentials that nodes use to pull from a registry."""
     if password_stdin:
         password = sys.stdin.read().rstrip("\r\n")
     else:
@@ -46,7 +52,7 @@ def login(
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the registries that nodes know how to log in to; passwords never come back."""
+    """List registry credentials. Passwords are never shown."""
     with SyncClient.connect() as client:
         registries = client.registries()
     render.listing(registries, _COLUMNS, lambda row: row.registry, flags)
@@ -54,7 +60,7 @@ def ls(flags: ListFlags) -> None:
 
 @app.command("rm")
 def rm(registries: Annotated[list[str], typer.Argument(metavar="REGISTRY...")]) -> None:
-    """Forget how to log in to registries."""
+    """Remove the credentials of one or more registries."""
     with SyncClient.connect() as client:
         for registry in registries:
             client.logout_registry(registry)

@@ -24,12 +24,18 @@ ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE")]
 def rollback(
     service: ServiceArgument,
     to: Annotated[
-        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the one before.")
+        int,
+        typer.Option(
+            "--to",
+            metavar="REVISION",
+            min=0,
+            help="Revision to roll back to. Default: the previous one.",
+        ),
     ] = 0,
     *,
     flags: WaitFlags,
 ) -> None:
-    """Return to the spec before the last update, or to a revision, and wait for that."""
+    """Revert a service to its previous spec or to a given revision."""
     with SyncClient.connect() as client:
         returned = client.rollback(service, revision=to)
         render.say(f"{returned.id} {returned.spec.name}")
@@ -48,7 +54,7 @@ _REVISION_COLUMNS: Columns[Revision] = {
 @app.command("history")
 @with_flags
 def history(service: ServiceArgument, flags: ListFlags) -> None:
-    """List what a service was asked to be; the last is what it is asked to be now."""
+    """List the revisions of a service. The last one is current."""
     with SyncClient.connect() as client:
         revisions = client.revisions(service)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
@@ -56,7 +62,7 @@ def history(service: ServiceArgument, flags: ListFlags) -> None:
 
 @app.command("pause")
 def pause(service: ServiceArgument) -> None:
-    """Let no update of a service go on, or begin, until it is resumed."""
+    """Pause updates of a service until it is resumed."""
     with SyncClient.connect() as client:
         render.say(client.pause(service).spec.name)
 
@@ -64,7 +70,10 @@ def pause(service: ServiceArgument) -> None:
 @app.command("resume")
 @with_flags
 def resume(service: ServiceArgument, flags: WaitFlags) -> None:
-    """Let updates go on, also one that has stopped because it failed, and wait for that."""
+    """Resume updates of a service.
+
+    This also resumes an update that was paused because it failed.
+    """
     with SyncClient.connect() as client:
         resumed = client.resume(service)
         render.say(resumed.spec.name)
@@ -74,7 +83,7 @@ def resume(service: ServiceArgument, flags: WaitFlags) -> None:
 @app.command("restart")
 @with_flags
 def restart(service: ServiceArgument, flags: WaitFlags) -> None:
-    """Replace every task as an update does, and wait for that; a job runs again."""
+    """Restart a service with a rolling update. A job runs again."""
     with SyncClient.connect() as client:
         restarted = client.restart(service)
         render.say(f"{restarted.id} {restarted.spec.name}")

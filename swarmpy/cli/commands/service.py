@@ -1,4 +1,4 @@
-"""`swarmpy service`: what shall run, how often, and how it is replaced."""
+"""`swarmpy service`: manages services and their rolling updates."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import UpdateConfig
 
-app = noun("Services. SERVICE is an id, a unique prefix of one, or a name.")
+app = noun("Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name.")
 app.registered_commands.extend(rollouts.registered_commands)
 
 MONITOR_S = 5.0
@@ -54,14 +54,20 @@ def create(
     argv: Annotated[
         list[str] | None, typer.Argument(metavar="[-- COMMAND...]", show_default=False)
     ] = None,
-    name: Annotated[str, typer.Option(help="Default: the image's.", show_default=False)] = "",
+    name: Annotated[
+        str, typer.Option(help="Service name. Default: the image name.", show_default=False)
+    ] = "",
     mode: Annotated[
-        str, typer.Option(metavar="replicated|global|stateful|bare|replicated-job|global-job")
+        str,
+        typer.Option(
+            metavar="replicated|global|stateful|bare|replicated-job|global-job",
+            help="Service mode.",
+        ),
     ] = "replicated",
     *,
     flags: ServiceFlags,
 ) -> None:
-    """Run a new service, and wait until it runs."""
+    """Create a service and wait for it to converge."""
     spec = ServiceSpec(
         name=name or name_of(image),
         task=TaskSpec(containers=[ContainerSpec(name="main", image=image, args=argv or [])]),
@@ -80,9 +86,10 @@ def update(
     service: ServiceArgument,
     flags: UpdateFlags,
 ) -> None:
-    """Change a service as given, replace its tasks as it says, and wait for that.
+    """Update a service and wait for it to converge.
 
-    What adds may end with -add, as Docker writes it: --env-add is --env.
+    Tasks are replaced according to the service's update settings. As in Docker, flags that add a
+    value also accept the suffix -add: --env-add is --env.
     """
     with SyncClient.connect() as client:
         found = client.service(service)
@@ -92,7 +99,7 @@ def update(
         spec.task.force_update += flags.force
         if flags.rollback:
             if spec != found.spec:
-                raise typer.BadParameter("--rollback changes nothing else")
+                raise typer.BadParameter("--rollback cannot be combined with other changes")
             updated = client.rollback(found.id)
         else:
             updated = _update(client, found, spec, flags)
@@ -104,7 +111,7 @@ def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: Update
     images = [image for image in resolvable_images(spec) if image == flags.image]
     resolved = client.resolve_images(images, service=found.id)
     if spec == found.spec and not resolved.digests and not resolved.errors:
-        raise typer.BadParameter("nothing to change; --force replaces every task")
+        raise typer.BadParameter("nothing to change; use --force to replace every task")
     return client.update_service(
         found.id,
         spec,
@@ -124,7 +131,10 @@ def _say_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> Non
 def scale(
     scales: Annotated[list[str], typer.Argument(metavar="SERVICE=REPLICAS...")], flags: WaitFlags
 ) -> None:
-    """Run more or fewer replicas, or have a job complete so often, and wait for that."""
+    """Scale one or more services.
+
+    For a replicated job, REPLICAS is the number of completions.
+    """
     wanted = [_scale(text) for text in scales]
     with SyncClient.connect() as client:
         for scaled, size in [(client.scale(service, size), size) for service, size in wanted]:
@@ -135,7 +145,7 @@ def scale(
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the services."""
+    """List services."""
     with SyncClient.connect() as client:
         answer = client.services()
     show_services(answer, flags)
@@ -148,7 +158,7 @@ def ps(
     *,
     flags: ListFlags,
 ) -> None:
-    """List a service's tasks by slot, with what they replaced."""
+    """List the tasks of a service by slot, including replaced tasks."""
     with SyncClient.connect() as client:
         tasks = client.tasks(service=service, ended=True)
         show_tasks(client, tasks, flags, of=client.service(service))
@@ -157,7 +167,7 @@ def ps(
 @app.command("inspect")
 @with_flags
 def inspect(service: ServiceArgument, flags: InspectFlags) -> None:
-    """Print one service, whole."""
+    """Display detailed information on a service."""
     with SyncClient.connect() as client:
         render.inspect(client.service(service), flags.output)
 
@@ -165,7 +175,7 @@ def inspect(service: ServiceArgument, flags: InspectFlags) -> None:
 @app.command("logs")
 @with_flags
 def logs(service: ServiceArgument, flags: LogFlags) -> None:
-    """Print what a service's tasks said, in the order of time."""
+    """Fetch the logs of a service, merged in time order."""
     with SyncClient.connect() as client:
         print_logs(client, service, client.tasks(service=service, ended=True), flags)
 
@@ -176,10 +186,16 @@ def rm(
     services: Annotated[list[str], typer.Argument(metavar="SERVICE...")],
     flags: WaitFlags,
     volumes: Annotated[
-        bool, typer.Option("--volumes", help="Lose the data of their slots, too.")
+        bool,
+        typer.Option(
+            "--volumes", help="Also delete the services' per-slot volumes and their data."
+        ),
     ] = False,
 ) -> None:
-    """Stop and forget services; their names are free when it returns."""
+    """Remove one or more services.
+
+    Unless --detach is given, the names can be reused when the command returns.
+    """
     with SyncClient.connect() as client:
         ending = []
         for service in services:
@@ -209,7 +225,7 @@ _COLUMNS: Columns[_Row] = {
     "ID": lambda row: row.service.id,
     "NAME": lambda row: row.service.spec.name,
     "MODE": lambda row: str(row.service.spec.WhichOneof("mode")).replace("_", "-"),
-    "RUNNING": _running,
+    "REPLICAS": _running,
     "IMAGE": lambda row: ", ".join(one.image for one in row.service.spec.task.containers),
     "PORTS": lambda row: port_text(row.service.ports),
     "AGE": lambda row: time.age(row.service.created_at_ms),
@@ -217,7 +233,7 @@ _COLUMNS: Columns[_Row] = {
 
 
 def show_services(answer: ListServicesResponse, flags: ListFlags) -> None:
-    """Print services with how many of their tasks run."""
+    """Print services with their running and desired task counts."""
     tallies = {tally.service_id: tally for tally in answer.tallies}
     rows = [
         _Row(service, tallies[service.id])
@@ -237,7 +253,7 @@ def show_services(answer: ListServicesResponse, flags: ListFlags) -> None:
 
 
 def name_of(image: str) -> str:
-    """Return what a service of this image is called: `registry/team/web:1` is `web`."""
+    """Return the default service name for an image: `web` for `registry/team/web:1`."""
     return image.rpartition("/")[2].partition("@")[0].partition(":")[0]
 
 
@@ -256,5 +272,7 @@ def _set_mode(spec: ServiceSpec, mode: str) -> None:
 def _scale(text: str) -> tuple[str, int]:
     service, _, replicas = text.rpartition("=")
     if not service or not replicas.isdecimal():
-        raise typer.BadParameter(f"{text!r} is not SERVICE=REPLICAS; write web=3")
+        raise typer.BadParameter(
+            f"invalid argument {text!r}: expected SERVICE=REPLICAS, such as web=3"
+        )
     return service, int(replicas)

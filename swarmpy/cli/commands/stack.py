@@ -1,4 +1,8 @@
-"""`swarmpy stack`: a manifest, deployed and removed as a whole."""
+"""`swarmpy stack`: deploys, plans, rolls back and removes stacks.
+
+`plan` and `diff` exit with 0 if nothing would change, 2 if something would change, and 1 on any
+error, so that scripts can distinguish the three.
+"""
 
 from __future__ import annotations
 
@@ -31,35 +35,42 @@ from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.control_pb2 import StackSummary
 from swarmpy.runtime.docker.build import build_image
 
-app = noun("Stacks. STACK is a name.")
+app = noun("Manage stacks.\n\nSTACK is the name of a stack.")
 app.registered_commands.extend(plans.registered_commands)
 
 
 @dataclass(frozen=True, slots=True)
 class DeployFlags(WaitFlags):
-    """How a manifest is deployed, if it is."""
+    """Flags of `stack deploy`."""
 
     reason: ReasonOption = ""
     check_index: Annotated[
-        int, typer.Option(metavar="N", help="Refuse when the stack's index is no longer that.")
+        int,
+        typer.Option(
+            metavar="N",
+            help="Fail unless the stack's index still equals N, as printed by swarmpy stack plan.",
+        ),
     ] = 0
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="As swarmpy stack plan.")] = False
+    dry_run: Annotated[
+        bool,
+        typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
+    ] = False
     resolve_image: ResolveImageOption = "always"
     prune: Annotated[bool, typer.Option("--prune", hidden=True)] = False
-    """Asked for by habit: what a manifest no longer names always goes."""
+    """Accepted for Docker compatibility: objects missing from the manifest are always removed."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
-    """Likewise: nodes use what `swarmpy registry login` keeps."""
-    no_build: Annotated[bool, typer.Option("--no-build", help="Use the images that there are.")] = (
-        False
-    )
+    """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
+    no_build: Annotated[
+        bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
+    ] = False
 
 
 def _build(loaded: LoadedStack) -> None:
-    """Make the images that a manifest says how to make, and have its containers run them."""
+    """Build the manifest's images and update its containers to use the results."""
     for build in loaded.builds:
         use(loaded.spec, build.image, build_image(build))
         if not has_registry(build.image):
-            render.warn(f"{build.image} is only on this machine's engine: no registry is named")
+            render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
 
 
 @app.command("deploy")
@@ -71,7 +82,10 @@ def deploy(
     *,
     flags: DeployFlags,
 ) -> None:
-    """Make a stack what its manifest says, all at once, and wait until it runs."""
+    """Deploy a new stack or update an existing stack.
+
+    All changes are applied atomically. The command then waits for the services to converge.
+    """
     if flags.dry_run:
         plan(name, files, profiles, flags.resolve_image)
         return
@@ -101,7 +115,7 @@ _COLUMNS: Columns[StackSummary] = {
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the stacks."""
+    """List stacks."""
     with SyncClient.connect() as client:
         stacks = client.stacks()
     render.listing(stacks, _COLUMNS, lambda one: one.stack.name, flags)
@@ -113,7 +127,7 @@ def ps(
     stack: StackArgument,
     flags: ListFlags,
 ) -> None:
-    """List a stack's tasks by service and slot, with what they replaced."""
+    """List the tasks in a stack, including replaced tasks."""
     with SyncClient.connect() as client:
         show_tasks(client, client.tasks(stack=stack, ended=True), flags)
 
@@ -121,7 +135,7 @@ def ps(
 @app.command("services")
 @with_flags
 def services(stack: StackArgument, flags: ListFlags) -> None:
-    """List a stack's services."""
+    """List the services in a stack."""
     with SyncClient.connect() as client:
         answer = client.services(stack=stack)
     show_services(answer, flags)
@@ -133,12 +147,13 @@ def rm(
     stacks: Annotated[list[str], typer.Argument(metavar="STACK...")],
     flags: WaitFlags,
     volumes: Annotated[
-        bool, typer.Option("--volumes", help="Lose the data in their volumes, too.")
+        bool, typer.Option("--volumes", help="Also delete the stacks' volumes and their data.")
     ] = False,
 ) -> None:
-    """Stop and forget stacks with all that belongs to them but their data.
+    """Remove one or more stacks.
 
-    When it returns, they can be deployed anew.
+    Volume data is kept by default. Unless --detach is given, the stacks can be deployed again when
+    the command returns.
     """
     with SyncClient.connect() as client:
         for stack in stacks:

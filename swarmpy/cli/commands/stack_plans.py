@@ -48,9 +48,11 @@ def plan(
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
 ) -> None:
-    """Say what a deployment would change, which tasks it would replace, and where they would run.
+    """Show what a deployment would change.
 
-    Exit codes: 0 nothing would change, 2 something would, 1 an error.
+    The plan includes the tasks that would be replaced and the nodes that would run them.
+
+    Exit codes: 0 no changes, 2 changes, 1 error.
     """
     with _errors_are_1():
         loaded = load(files, name, profiles)
@@ -61,7 +63,9 @@ def plan(
         render.say(f"tasks of {one.service}: {_in_words(one)}")
     if differs:
         index = answer.index
-        render.say(f"index {index}: stack deploy --check-index {index} makes sure of it")
+        render.say(
+            f"index {index}: to apply exactly this plan, use stack deploy --check-index {index}"
+        )
     _end(differs=differs)
 
 
@@ -72,9 +76,11 @@ def diff(
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
 ) -> None:
-    """Say how a stack differs from a manifest; without -c, from what it was last deployed as.
+    """Show how a stack differs from a manifest.
 
-    Exit codes: 0 it does not differ, 2 it does, 1 an error.
+    Without -c, the stack is compared with its last deployed revision.
+
+    Exit codes: 0 no differences, 2 differences, 1 error.
     """
     with _errors_are_1(), SyncClient.connect() as client:
         if files or not name:
@@ -103,7 +109,7 @@ _COLUMNS: Columns[StackRevision] = {
 @app.command("history")
 @with_flags
 def history(stack: StackArgument, flags: ListFlags) -> None:
-    """List a stack's revisions and their outcomes, the oldest first."""
+    """List the revisions of a stack and their outcomes, oldest first."""
     with SyncClient.connect() as client:
         revisions = client.stack_revisions(stack)
     render.listing(revisions, _COLUMNS, lambda row: str(row.number), flags)
@@ -113,10 +119,11 @@ def history(stack: StackArgument, flags: ListFlags) -> None:
 def export(
     stack: StackArgument,
     revision: Annotated[
-        int, typer.Option(metavar="REVISION", min=0, help="Of its history. Default: the last.")
+        int,
+        typer.Option(metavar="REVISION", min=0, help="Revision to export. Default: the latest."),
     ] = 0,
 ) -> None:
-    """Print a stack as a Compose file, as it was deployed; without what its secrets hold."""
+    """Export a deployed stack as a Compose file. Secret data is not included."""
     with SyncClient.connect() as client:
         rows = {row.number: row for row in client.stack_revisions(stack)}
         found = rows.get(revision) if revision else _last(client, stack)
@@ -134,7 +141,7 @@ def export(
 def config(
     name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
 ) -> None:
-    """Print what a manifest means: its files as one, with variables filled in."""
+    """Print the final Compose file, after merging and interpolation."""
     _print(load(files, name, profiles).spec)
 
 
@@ -142,9 +149,12 @@ def _print(spec: StackSpec) -> None:
     text, missing = written_stack(spec)
     render.say(text.rstrip())
     for secret in spec.secrets:
-        render.warn(f"put what secret {secret.name} holds into the file that it names")
+        render.warn(
+            f"the data of secret {secret.name} is omitted; put it in the file that the "
+            "secret refers to"
+        )
     for field in missing:
-        render.warn(f"a Compose file has no words for {field}")
+        render.warn(f"{field} cannot be expressed in a Compose file")
 
 
 @app.command("rollback")
@@ -152,13 +162,22 @@ def _print(spec: StackSpec) -> None:
 def rollback(
     stack: StackArgument,
     to: Annotated[
-        int, typer.Option("--to", metavar="REVISION", min=0, help="Default: the last good one.")
+        int,
+        typer.Option(
+            "--to",
+            metavar="REVISION",
+            min=0,
+            help="Revision to roll back to. Default: the last successful one.",
+        ),
     ] = 0,
     reason: ReasonOption = "",
     *,
     flags: WaitFlags,
 ) -> None:
-    """Deploy a stack as it once was, configs and secrets included, and wait until it runs."""
+    """Roll back a stack to an earlier revision.
+
+    Configs and secrets are rolled back too. The command waits for the services to converge.
+    """
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
         answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
@@ -178,7 +197,7 @@ def _last_good(client: SyncClient, stack: str) -> int:
 
 
 def _last(client: SyncClient, stack: str) -> StackRevision:
-    """Return what a stack was deployed as last."""
+    """Return the stack's latest revision. Raises NotFound."""
     revisions = client.stack_revisions(stack)
     if not revisions:
         raise NotFound(
@@ -190,7 +209,7 @@ def _last(client: SyncClient, stack: str) -> StackRevision:
 
 @contextmanager
 def _errors_are_1() -> Iterator[None]:
-    """End with 1 on every error: others' exit codes say something else here."""
+    """Exit with 1 on every error, because exit code 2 means "changes" for these commands."""
     try:
         yield
     except SwarmPyError as error:
@@ -199,7 +218,7 @@ def _errors_are_1() -> Iterator[None]:
 
 
 def _in_words(one: TaskForecast) -> str:
-    """Return "2 replaced, 1 started (node1 2, node2 1)", and why others would wait."""
+    """Return "2 replaced, 1 started (node1 2, node2 1)", and why other tasks would be pending."""
     counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
     words = ", ".join(f"{count} {what}" for what, count in counts if count)
     nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
@@ -207,7 +226,7 @@ def _in_words(one: TaskForecast) -> str:
     return (
         words
         + (f" ({nodes})" if nodes else "")
-        + (f"; {waiting} wait: {one.reason}" if waiting else "")
+        + (f"; {waiting} pending: {one.reason}" if waiting else "")
     )
 
 

@@ -1,4 +1,4 @@
-"""`swarmpy swarm`: what Docker keeps below `docker swarm`, under the names that it has there."""
+"""`swarmpy swarm`: the subcommands of `docker swarm`, under the same names."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import typer
 from swarmpy.cli.lazy import LazyGroup, load
 
 HERE = {
-    "init": "Start a swarm on this machine.",
-    "join": "Add this machine to a swarm.",
-    "join-token": "Make a token and print, this once, the command that uses it.",
-    "update": "Change settings of the swarm.",
-    "ca": "Print the CA certificate, or rotate the CA.",
-    "leave": "Take this machine out of its swarm.",
-    "unlock": "Open this machine's locked node.",
-    "unlock-key": "Show the key that opens locked managers, or make a new one.",
+    "init": "Initialize a swarm.",
+    "join": "Join a swarm as a worker or manager.",
+    "join-token": "Create a join token and print the join command.",
+    "update": "Update the swarm.",
+    "ca": "Display or rotate the root CA certificate.",
+    "leave": "Leave the swarm.",
+    "unlock": "Unlock the local node.",
+    "unlock-key": "Display or rotate the unlock key.",
 }
 
 
@@ -30,7 +30,7 @@ class Swarm(LazyGroup):
 
 
 app = typer.Typer(
-    help="The same commands as without `swarm`, for those who have typed `docker swarm` before.",
+    help="Manage the swarm with the command names of docker swarm.",
     cls=Swarm,
     no_args_is_help=True,
     rich_markup_mode=None,

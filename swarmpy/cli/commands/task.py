@@ -1,4 +1,4 @@
-"""`swarmpy task`: one running thing, and a way into it."""
+"""`swarmpy task`: inspects tasks, fetches their logs and runs commands in them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from swarmpy.cli.output.logs import LogFlags, print_logs
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.terminal import run_inside
 
-app = noun("Tasks. TASK is an id, a unique prefix of one, or SERVICE.SLOT.")
+app = noun(
+    "Inspect tasks, fetch their logs and run commands in them.\n\nTASK is an "
+    "ID, a unique ID prefix or SERVICE.SLOT."
+)
 
 TaskArgument = Annotated[str, typer.Argument(metavar="TASK")]
 
@@ -22,8 +25,10 @@ TaskArgument = Annotated[str, typer.Argument(metavar="TASK")]
 @app.command("ls")
 @with_flags
 def ls(
-    node: Annotated[str, typer.Option(help="Only on this node.", show_default=False)] = "",
-    every: Annotated[bool, typer.Option("--all", "-a", help="Ended tasks too.")] = False,
+    node: Annotated[
+        str, typer.Option(help="List only the tasks on this node.", show_default=False)
+    ] = "",
+    every: Annotated[bool, typer.Option("--all", "-a", help="Include terminated tasks.")] = False,
     *,
     flags: ListFlags,
 ) -> None:
@@ -35,7 +40,7 @@ def ls(
 @app.command("inspect")
 @with_flags
 def inspect(task: TaskArgument, flags: InspectFlags) -> None:
-    """Print one task, whole."""
+    """Display detailed information on a task."""
     with SyncClient.connect() as client:
         render.inspect(client.task(task), flags.output)
 
@@ -43,7 +48,7 @@ def inspect(task: TaskArgument, flags: InspectFlags) -> None:
 @app.command("logs")
 @with_flags
 def logs(task: TaskArgument, flags: LogFlags) -> None:
-    """Print what one task said."""
+    """Fetch the logs of a task."""
     with SyncClient.connect() as client:
         print_logs(client, task, [client.task(task)], flags)
 
@@ -55,14 +60,20 @@ def exec_(
     task: TaskArgument,
     argv: Annotated[list[str], typer.Argument(metavar="COMMAND...")],
     interactive: Annotated[
-        bool, typer.Option("--interactive", "-i", help="Send it this program's stdin.")
+        bool, typer.Option("--interactive", "-i", help="Pass stdin to the command.")
     ] = False,
     container: Annotated[
-        str, typer.Option("--container", "-c", help="In this container of a pod, not the first.")
+        str,
+        typer.Option(
+            "--container", "-c", help="Container name, in a pod. Default: the first container."
+        ),
     ] = "",
-    tty: Annotated[bool, typer.Option("--tty", "-t", help="Give it a terminal.")] = False,
+    tty: Annotated[bool, typer.Option("--tty", "-t", help="Allocate a pseudo-TTY.")] = False,
 ) -> None:
-    """Run a command inside a task, on whatever node it is; exit with its exit code."""
+    """Execute a command in a running task.
+
+    The task can be on any node. The exit code is that of the command.
+    """
     if argv[0] == "--" and len(argv) > 1:
         argv = argv[1:]
     with SyncClient.connect() as client:

@@ -1,4 +1,4 @@
-"""`swarmpy token`: the right to join, with an end."""
+"""`swarmpy token`: manages join tokens."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.pb.objects_pb2 import JoinToken
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
 
-app = noun("Tokens: who has one may add machines, for an hour and once unless you say otherwise.")
+app = noun(
+    "Manage join tokens.\n\nA token allows its holder to add nodes to the "
+    "swarm. By default it is valid for one use and one hour."
+)
 
 ROLES = {"worker": NODE_ROLE_WORKER, "manager": NODE_ROLE_MANAGER}
 _COLUMNS: Columns[JoinToken] = {
@@ -30,26 +33,34 @@ _COLUMNS: Columns[JoinToken] = {
 
 @app.command("create")
 def create(
-    role: Annotated[str, typer.Option(metavar="worker|manager")] = "worker",
+    role: Annotated[
+        str,
+        typer.Option(metavar="worker|manager", help="Role of the nodes that join with the token."),
+    ] = "worker",
     ttl: Annotated[
-        float, typer.Option(parser=duration_s, metavar="DURATION", help="How long it is good.")
+        float,
+        typer.Option(parser=duration_s, metavar="DURATION", help="Validity period of the token."),
     ] = "1h",  # type: ignore[assignment]  # typer parses defaults as well
-    uses: Annotated[int, typer.Option(min=1, help="How many machines it may add.")] = 1,
-    quiet: Annotated[
-        bool, typer.Option("--quiet", "-q", help="Print only the token, for scripts.")
-    ] = False,
+    uses: Annotated[
+        int, typer.Option(min=1, help="Number of nodes that can join with the token.")
+    ] = 1,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only display the token.")] = False,
     node: Annotated[
         str,
         typer.Option(
             "--node",
             metavar="NODE",
-            help="Restore this existing node, whose certificate has expired, with swarmpy rejoin.",
+            help="Create a token that restores this existing node with swarmpy rejoin after "
+            "its certificate has expired.",
         ),
     ] = "",
 ) -> None:
-    """Make a token and print, this once, the command that uses it."""
+    """Create a join token and print the join command.
+
+    The token is shown only once.
+    """
     if role not in ROLES:
-        raise typer.BadParameter(f"{role!r} is none of {', '.join(ROLES)}")
+        raise typer.BadParameter(f"invalid role {role!r}: expected one of {', '.join(ROLES)}")
     if node and (role != "worker" or uses != 1):
         raise typer.BadParameter("--node cannot be combined with --role or --uses")
     with SyncClient.connect() as client:
@@ -60,18 +71,20 @@ def create(
     address = next(iter(answer.join_addresses), "HOST:2377")
     remaining = time.remaining(answer.token.expires_at_ms)
     if node:
-        render.say(f"Restores node {answer.token.node_id}. Run it there within {remaining}:\n")
+        render.say(f"To restore node {answer.token.node_id}, run this on it within {remaining}:\n")
     else:
-        machines = "one machine" if uses == 1 else f"{uses} machines"
-        render.say(f"Adds {machines} as {role} within {remaining}:\n")
+        nodes = f"one {role}" if uses == 1 else f"up to {uses} {role}s"
+        render.say(f"To add {nodes} to this swarm, run this command within {remaining}:\n")
     render.say(f"    swarmpy {'rejoin' if node else 'join'} {address} --token {answer.secret}\n")
-    render.say(f"It is not shown again. swarmpy token revoke {answer.token.id} takes it back.")
+    render.say(
+        f"The token is shown only once. To revoke it: swarmpy token revoke {answer.token.id}"
+    )
 
 
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the tokens; one that has ended is shown for another day."""
+    """List join tokens. Expired and used-up tokens stay listed for one day."""
     with SyncClient.connect() as client:
         tokens = client.tokens()
     render.listing(tokens, _COLUMNS, lambda token: token.id, flags)
@@ -79,7 +92,7 @@ def ls(flags: ListFlags) -> None:
 
 @app.command("revoke")
 def revoke(tokens: Annotated[list[str], typer.Argument(metavar="TOKEN_ID...")]) -> None:
-    """Make tokens worthless."""
+    """Revoke one or more join tokens."""
     with SyncClient.connect() as client:
         for token in tokens:
             client.revoke_token(token)

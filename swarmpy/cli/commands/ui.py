@@ -1,4 +1,4 @@
-"""`swarmpy ui`: a page that shows the swarm, and follows it."""
+"""`swarmpy ui`: serves the web dashboard on the loopback interface."""
 
 from __future__ import annotations
 
@@ -17,19 +17,22 @@ app = verb()
 
 SECRET_BYTES = 16
 DESKTOPS = frozenset({"DISPLAY", "WAYLAND_DISPLAY"})
-"""Variables that are there where a browser has a window."""
+"""Environment variables that indicate a graphical session."""
 
 
 @app.command()
 def ui(
-    port: Annotated[int, typer.Option("--port", "-p", help="0: any that is free.")] = 0,
+    port: Annotated[
+        int, typer.Option("--port", "-p", help="Local port to listen on; 0 picks a free port.")
+    ] = 0,
     browser: Annotated[
-        bool, typer.Option("--browser/--no-browser", help="Open it in the browser of this machine.")
+        bool,
+        typer.Option("--browser/--no-browser", help="Open the dashboard in the default browser."),
     ] = True,
 ) -> None:
-    """Show nodes, pods, services and all the rest in a browser, until you interrupt it.
+    """Open the web dashboard and serve it until interrupted.
 
-    Only this machine can reach the page, and only who knows its address.
+    The dashboard is reachable only from this host, at a URL that contains a random secret.
     """
     secret = secrets.token_urlsafe(SECRET_BYTES)
 

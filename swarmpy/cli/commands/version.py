@@ -1,4 +1,4 @@
-"""`swarmpy version`."""
+"""`swarmpy version`: prints the version."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ app = verb()
 
 @app.command()
 def version() -> None:
-    """Print the version."""
+    """Show the version."""
     print(swarmpy.__version__)

@@ -1,4 +1,4 @@
-"""`swarmpy volume`: data that outlives the tasks that use it."""
+"""`swarmpy volume`: manages volumes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 
-app = noun("Volumes. VOLUME is an id, a unique prefix of one, or a name.")
+app = noun("Manage volumes.\n\nVOLUME is an ID, a unique ID prefix or a name.")
 
 SCOPES = {
     "node": VOLUME_SCOPE_NODE,
@@ -54,7 +54,7 @@ class _Row:
     @property
     def used_by(self) -> str:
         if self.summary.volume.removing:
-            return "(is being removed)"
+            return "(removing)"
         return ", ".join(self.summary.tasks or self.summary.users)
 
 
@@ -72,36 +72,55 @@ _COLUMNS: Columns[_Row] = {
 
 @dataclass(frozen=True, slots=True)
 class VolumeFlags:
-    """How a volume is made, and what becomes of it."""
+    """Flags of `volume create`."""
 
     scope: Annotated[
         str,
         typer.Option(
             metavar="node|pinned|slot",
-            help="One on each node that needs it; one in the swarm; or one for each task of a "
-            "stateful service.",
+            help="node: one volume on each node that needs it; pinned: a single volume in "
+            "the swarm; slot: one volume for each task of a stateful service.",
         ),
     ] = "node"
-    driver: Annotated[str, typer.Option(help="Of the engine.")] = "local"
+    driver: Annotated[str, typer.Option(help="Volume driver of the container engine.")] = "local"
     opt: Annotated[
         list[str],
-        typer.Option("--opt", "-o", metavar="KEY=VALUE", help="The driver's. May be given often."),
+        typer.Option(
+            "--opt",
+            "-o",
+            metavar="KEY=VALUE",
+            help="Set a driver-specific option. Can be repeated.",
+        ),
     ] = field(default_factory=list)
-    label: Annotated[list[str], typer.Option("--label", "-l", metavar="KEY=VALUE")] = field(
-        default_factory=list
-    )
+    label: Annotated[
+        list[str],
+        typer.Option(
+            "--label", "-l", metavar="KEY=VALUE", help="Set a label on the volume. Can be repeated."
+        ),
+    ] = field(default_factory=list)
     when_deleted: Annotated[
-        str, typer.Option(metavar="retain|delete", help="Of scope slot: with its service.")
+        str,
+        typer.Option(
+            metavar="retain|delete",
+            help="Retention policy of a slot volume when its service is removed.",
+        ),
     ] = "retain"
     when_scaled: Annotated[
-        str, typer.Option(metavar="retain|delete", help="Of scope slot: when scaled away.")
+        str,
+        typer.Option(
+            metavar="retain|delete",
+            help="Retention policy of a slot volume when its service is scaled down.",
+        ),
     ] = "retain"
 
 
 @app.command("create")
 @with_flags
 def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: VolumeFlags) -> None:
-    """Declare a volume. It is made where, and when, the first task needs it."""
+    """Create a volume.
+
+    The volume is provisioned on a node when the first task there needs it.
+    """
     spec = VolumeSpec(
         name=name,
         driver="" if flags.driver == "local" else flags.driver,
@@ -118,12 +137,16 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: VolumeFl
 @app.command("ls")
 @with_flags
 def ls(
-    node: Annotated[str, typer.Option(help="Only those on this node.", show_default=False)] = "",
-    stack: Annotated[str, typer.Option(help="Only this stack's.", show_default=False)] = "",
+    node: Annotated[
+        str, typer.Option(help="List only the volumes on this node.", show_default=False)
+    ] = "",
+    stack: Annotated[
+        str, typer.Option(help="List only the volumes of this stack.", show_default=False)
+    ] = "",
     *,
     flags: ListFlags,
 ) -> None:
-    """List the volumes, where they are and who uses them."""
+    """List volumes with their nodes and users."""
     with SyncClient.connect() as client:
         volumes = client.volumes(node=node, stack=stack)
         hostnames = {one.id: one.description.hostname for one in client.nodes().nodes}
@@ -136,7 +159,7 @@ def ls(
 @app.command("inspect")
 @with_flags
 def inspect(volume: Annotated[str, typer.Argument(metavar="VOLUME")], flags: InspectFlags) -> None:
-    """Print one volume, whole."""
+    """Display detailed information on a volume."""
     with SyncClient.connect() as client:
         render.inspect(client.volume(volume), flags.output)
 
@@ -159,10 +182,14 @@ def rm(
     volumes: Annotated[list[str], typer.Argument(metavar="VOLUME...")],
     force: Annotated[
         bool,
-        typer.Option("--force", "-f", help="Also those that are used: their tasks begin anew."),
+        typer.Option(
+            "--force",
+            "-f",
+            help="Also remove volumes that are in use; their tasks start again with empty volumes.",
+        ),
     ] = False,
 ) -> None:
-    """Remove volumes and the data in them."""
+    """Remove one or more volumes and their data."""
     with SyncClient.connect() as client:
         for volume in volumes:
             client.remove_volume(volume, force=force)

@@ -1,4 +1,4 @@
-"""`swarmpy why`: every filter on every node, and the nearest miss."""
+"""`swarmpy why`: shows the result of every scheduler filter on every node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ def why(
     ref: Annotated[str, typer.Argument(metavar="SERVICE|TASK")],
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Say why a service's tasks, or one task, are where they are, or nowhere."""
+    """Explain the scheduling of a service or task.
+
+    Shows why each task was placed on its node, or why it is unschedulable.
+    """
     with SyncClient.connect() as client:
         explanation = client.explain(ref)
         hostnames = {node.id: node.description.hostname for node in client.nodes().nodes}
@@ -36,14 +39,14 @@ def _print(explanation: Explanation, hostnames: Mapping[str, str]) -> None:
     render.say(explanation.summary)
     for alike in _grouped(explanation.tasks):
         first = alike[0]
-        others = f" (and {len(alike) - 1} more alike)" if len(alike) > 1 else ""
+        others = f" (and {len(alike) - 1} similar)" if len(alike) > 1 else ""
         render.say(f"\n{task_name(first.task, hostnames)}{others}: {first.summary}")
         for node in first.nodes:
             _print_node(node)
 
 
 def _grouped(tasks: Iterable[TaskExplanation]) -> list[list[TaskExplanation]]:
-    """Put tasks together that every node judges alike: replicas of one service do."""
+    """Group tasks that have the same verdict on every node, as replicas of a service do."""
     groups: dict[bytes, list[TaskExplanation]] = {}
     for task in tasks:
         judged = TaskExplanation(nodes=task.nodes, nearest_miss=task.nearest_miss)

@@ -1,0 +1,1 @@
+"""Network diagnostics: `swarmpy network doctor` and the interpretation of probe results."""

@@ -1,4 +1,4 @@
-"""`swarmpy net doctor`: the links between nodes, and what containers and clients meet on each."""
+"""`swarmpy network doctor`: checks connectivity between nodes and within each node."""
 
 from __future__ import annotations
 
@@ -29,9 +29,13 @@ from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
 
 def doctor(output: FormatOption = Format.TABLE) -> None:
-    """Let every node try the way to every other one: gossip (UDP and TCP), managers' ports, the
-    size of packets. Let it also ask for names and call services as its containers do, and call
-    its published ports. Exit code 0 when all is well, 1 when something is not.
+    """Check connectivity between nodes and within each node.
+
+    Every node probes every other node: gossip (UDP and TCP), manager ports and path MTU. It also
+    resolves names and connects to services as its containers do, and connects to its published
+    ports.
+
+    Exit codes: 0 all checks passed, 1 a check failed.
     """
     with SyncClient.connect() as client:
         answer = client.explain_network()
@@ -50,9 +54,9 @@ def _faults(probe: NodeProbe, nodes: Mapping[str, Node]) -> Iterator[LinkFault]:
 
 
 def _print(answer: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
-    """Say what is wrong; return whether nothing is, silent nodes aside."""
+    """Print the problems. Return whether there are none, ignoring nodes that did not respond."""
     for node_id in answer.silent_ids:
-        render.say(f"✘ {name_of(node_id, nodes)} did not report what it reaches")
+        render.say(f"✘ {name_of(node_id, nodes)} did not report its probe results")
     ways = [probe for probe in answer.probes if not is_own(probe)]
     faults = [list(faults_of(probe, nodes)) for probe in ways]
     own = [fault for one in answer.probes if is_own(one) for fault in own_faults(one, nodes)]
@@ -72,14 +76,15 @@ def _print(answer: ExplainNetworkResponse, nodes: Mapping[str, Node]) -> bool:
     well = sum(not found for found in faults)
     slowest = max((probe.datagram_s for probe in ways), default=0.0)
     render.say(
-        f"{_mark(well == len(faults) and not answer.silent_ids)} {well} of {len(faults)} ways "
-        f"between nodes are well; the slowest answer took {slowest * 1000:.1f} ms"
+        f"{_mark(well == len(faults) and not answer.silent_ids)} {well} of "
+        f"{len(faults)} paths between nodes are healthy; the slowest response took "
+        f"{slowest * 1000:.1f} ms"
     )
     if tried := [port for one in answer.probes if is_own(one) for port in one.ports]:
         answered = sum(port.HasField("stream_s") for port in tried)
         render.say(
-            f"{_mark(answered == len(tried))} {answered} of {len(tried)} names, services and "
-            "published ports answer on their nodes"
+            f"{_mark(answered == len(tried))} {answered} of {len(tried)} DNS, service "
+            "and published port checks passed"
         )
     return well == len(faults) and not own
 

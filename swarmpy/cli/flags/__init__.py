@@ -1,0 +1,1 @@
+"""Flag definitions that commands share, and parsers for flag values."""

@@ -1,8 +1,6 @@
-"""Options that many commands share.
+"""Flags that many commands share, and helpers for declaring and applying flags.
 
-Lets a command take many flags as one dataclass, so that commands can share them.
-
-Puts what flags say where it belongs: one of some words, one of some items.
+`with_flags` lets a command take its flags as one dataclass, so that commands can share them.
 """
 
 from __future__ import annotations
@@ -22,14 +20,14 @@ T = TypeVar("T")
 
 
 def one_of(choices: Mapping[str, T], text: str, option: str) -> T:
-    """Return what `text` stands for. Raises typer.BadParameter naming the choices."""
+    """Return the value for `text`. Raises typer.BadParameter, listing the choices."""
     if text not in choices:
-        raise typer.BadParameter(f"{text!r} is none of {', '.join(choices)}", param_hint=option)
+        raise typer.BadParameter(f"{text!r} is not one of {', '.join(choices)}", param_hint=option)
     return choices[text]
 
 
 def merge(present: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]) -> None:
-    """Add what is given to what is present; of two with one key the given one stays."""
+    """Append the items of `given`, replacing existing items that have the same key."""
     for item in given:
         kept = [one for one in present if key(one) != key(item)]
         del present[:]
@@ -37,7 +35,7 @@ def merge(present: MutableSequence[T], given: Iterable[T], key: Callable[[T], An
 
 
 def drop(present: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], Any]) -> None:
-    """Take away what has one of these keys; what is not there need not be."""
+    """Remove the items that have one of `keys`. Missing keys are ignored."""
     for gone in keys:
         for one in [one for one in present if key(one) == gone]:
             present.remove(one)
@@ -46,12 +44,12 @@ def drop(present: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], An
 Texts: TypeAlias = list[str]
 
 ADDS = {"token_normalize_func": lambda word: word.removesuffix("-add")}
-"""Context settings of a command that understands Docker's --label-add where --label is."""
+"""Context settings that accept Docker's `-add` suffix: --label-add means --label."""
 
 
 def many(metavar: str, about: str, *names: str) -> Any:
-    """Return an option that may be given often; its field's default is `none()`."""
-    return typer.Option(*names, metavar=metavar, help=f"{about} May be given often.")
+    """Return a repeatable option. Use `empty_list()` as the default of its field."""
+    return typer.Option(*names, metavar=metavar, help=f"{about} Can be repeated.")
 
 
 def none() -> Any:
@@ -59,9 +57,9 @@ def none() -> Any:
 
 
 def with_flags(command: Callable[..., None]) -> Callable[..., None]:
-    """Return `command` as typer wants it: each field of its parameter `flags` is an option.
+    """Wrap `command` so that Typer sees each field of its `flags` dataclass as an option.
 
-    The fields are annotated as typer's parameters are: `Annotated[int, typer.Option(...)]`.
+    Fields are annotated like Typer parameters: `Annotated[int, typer.Option(...)]`.
     """
     hints = get_type_hints(command, include_extras=True)
     kind = hints.pop("flags")
@@ -86,7 +84,7 @@ def with_flags(command: Callable[..., None]) -> Callable[..., None]:
         flags = kind(**{one.name: values.pop(one.name) for one in fields(kind)})
         command(**values, flags=flags)
 
-    del called.__wrapped__  # typer would look through it
+    del called.__wrapped__  # otherwise Typer would inspect the wrapped function
     called.__signature__ = inspect.Signature([*own, *options])  # type: ignore[attr-defined]
     called.__annotations__ = {one.name: one.annotation for one in [*own, *options]}
     return called
@@ -105,7 +103,7 @@ DEFAULT_TIMEOUT = "10m"
 
 @dataclass(frozen=True)
 class Format:
-    """How something is printed: one of three manners, or by a template."""
+    """An output format: table, JSON, YAML or a template."""
 
     name: str
     template: Template | None = None
@@ -119,7 +117,7 @@ class Format:
 
     @classmethod
     def read(cls, text: Format | str) -> Format:
-        """Return what is typed after --format; typer passes a default, too."""
+        """Parse the value of --format. Typer also passes the default, which is a Format."""
         known = {str(one): one for one in (cls.TABLE, cls.JSON, cls.YAML)}
         return known.get(str(text)) or cls(str(text), Template.read(str(text)))
 
@@ -128,56 +126,59 @@ Format.TABLE, Format.JSON, Format.YAML = Format("table"), Format("json"), Format
 
 
 def _format_option(about: str, *names: str) -> Any:
-    """Return an option that takes a manner or a template."""
+    """Return a --format option."""
     return typer.Option(
         "--format", *names, parser=Format.read, metavar="table|json|yaml|TEMPLATE", help=about
     )
 
 
 FormatOption = Annotated[
-    Format, _format_option("How to print it; '{{.Name}}' is a template.", "-o")
+    Format, _format_option("Output format, or a template such as '{{.Name}}'.", "-o")
 ]
 
 
 @dataclass(frozen=True)
 class ListFlags:
-    """How a list is printed, and what of it."""
+    """Flags of commands that list objects."""
 
     output: FormatOption = Format.TABLE
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only ids.")] = False
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only display IDs.")] = False
     filter: Annotated[
         Texts,
-        many("KEY=VALUE", "Only what has it: name=web, label=tier=front.", "--filter", "-f"),
+        many("KEY=VALUE", "Filter the output (e.g. name=web, label=tier=front).", "--filter", "-f"),
     ] = none()
     no_trunc: Annotated[bool, typer.Option("--no-trunc", hidden=True)] = False
-    """Asked for by habit: nothing is cut that a row needs."""
+    """Accepted for Docker compatibility: IDs and messages are never truncated."""
     no_resolve: Annotated[bool, typer.Option("--no-resolve", hidden=True)] = False
-    """Likewise: a row has its id beside its name."""
+    """Accepted for Docker compatibility: rows show the ID as well as the name."""
 
 
 @dataclass(frozen=True)
 class InspectFlags:
-    """How one object is printed."""
+    """Flags of commands that inspect one object."""
 
     output: Annotated[
         Format,
-        _format_option("How to print it; '{{.Spec.Name}}' is a template.", "-f", "-o"),
+        _format_option("Output format, or a template such as '{{.Spec.Name}}'.", "-f", "-o"),
     ] = Format.TABLE
     pretty: Annotated[bool, typer.Option("--pretty", hidden=True)] = False
-    """Asked for by habit: it is."""
+    """Accepted for Docker compatibility: the default output is already human-readable."""
 
 
 @dataclass(frozen=True, slots=True)
 class WaitFlags:
-    """Whether and how long a command waits for what it asked for."""
+    """Flags of commands that wait for convergence."""
 
-    detach: Annotated[bool, typer.Option("--detach", "-d", help="Return at once; do not wait.")] = (
-        False
-    )
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Do not say how it goes on.")] = False
+    detach: Annotated[
+        bool,
+        typer.Option("--detach", "-d", help="Exit immediately instead of waiting for completion."),
+    ] = False
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Suppress progress output.")] = False
     timeout: Annotated[
         float,
         typer.Option(
-            parser=duration_s, metavar="DURATION", help="How long to wait; it goes on without you."
+            parser=duration_s,
+            metavar="DURATION",
+            help="Maximum time to wait. The operation continues after a timeout.",
         ),
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well

@@ -1,4 +1,4 @@
-"""The flags that are settings of a whole swarm, given at its start or later."""
+"""Flags for swarm-wide settings, shared by `init` and `cluster update`."""
 
 from __future__ import annotations
 
@@ -14,43 +14,48 @@ from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.pb.specs_pb2 import ClusterSpec
 
 
-@dataclass(frozen=True)  # without slots: NodeFlags has some, and `init` takes both
+@dataclass(frozen=True)  # No slots: `init` also inherits from NodeFlags, which has them.
 class ClusterFlags:
-    """What is left out stays as it is."""
+    """Swarm-wide settings. Omitted flags leave a setting unchanged."""
 
     gossip_profile: Annotated[
-        str, typer.Option(metavar="|".join(PROFILES), help="How soon nodes miss each other.")
+        str,
+        typer.Option(
+            metavar="|".join(PROFILES),
+            help="Gossip timing profile, which determines how quickly node failures are detected.",
+        ),
     ] = ""
     strategy: Annotated[
         str,
         typer.Option(
             metavar="|".join(STRATEGIES),
-            help="Of nodes that suit a task equally well: the emptiest, or the fullest.",
+            help="Placement strategy among equally suitable nodes: spread picks the least "
+            "loaded, binpack the most loaded.",
         ),
     ] = ""
     default_addr_pool: Annotated[
-        Texts, many("CIDR", "What new networks get their subnets from.")
+        Texts, many("CIDR", "Address pool from which new networks get their subnets.")
     ] = none()
     task_history_limit: Annotated[
-        int | None, typer.Option(min=1, help="Ended tasks that are kept for each slot.")
+        int | None, typer.Option(min=1, help="Number of terminated tasks to keep per slot.")
     ] = None
     dispatcher_heartbeat: Annotated[
-        str, typer.Option(metavar="DURATION", help="Between two calls of an agent.")
+        str, typer.Option(metavar="DURATION", help="Interval between agent heartbeats.")
     ] = ""
     cert_expiry: Annotated[
-        str, typer.Option(metavar="DURATION", help="How long nodes' certificates are good.")
+        str, typer.Option(metavar="DURATION", help="Validity period of node certificates.")
     ] = ""
     cert_grace: Annotated[
         str,
         typer.Option(
             metavar="DURATION",
-            help="How long after expiry a node may renew its certificate without a token; "
-            "365d unless set, 0 disables it.",
+            help="Period after expiry in which a node can renew its certificate without a "
+            "token; 0 disables it. Default: 365d.",
         ),
     ] = ""
 
     def cluster_settings(self) -> ClusterSpec:
-        """Return what is set. Raises typer.BadParameter."""
+        """Return a spec with only the given settings. Raises typer.BadParameter."""
         settings = ClusterSpec(
             gossip_profile=self.gossip_profile,
             address_pools=self.default_addr_pool,

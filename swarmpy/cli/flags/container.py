@@ -1,7 +1,4 @@
-"""What the flags of containers make of a container's spec.
-
-The flags that say how a container runs, called as Docker calls them.
-"""
+"""Container flags, named as in Docker, and how they are applied to a container spec."""
 
 from __future__ import annotations
 
@@ -25,80 +22,169 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT, PULL_POLICY_NEVER
 
 
-@dataclass(frozen=True)  # without slots: of two classes with slots none can be made
+@dataclass(frozen=True)  # No slots: a class cannot inherit from two classes that have them.
 class ContainerFlags:
-    """What is left out stays as it is; what is listed is added, or replaces its namesake."""
+    """Omitted flags change nothing. Repeatable flags add entries, or replace them by key."""
 
     env: Annotated[
-        Texts, many("KEY[=VALUE]", "Environment; without a value, yours.", "--env", "-e")
+        Texts,
+        many(
+            "KEY[=VALUE]",
+            "Set an environment variable. Without a value, it is taken from your environment.",
+            "--env",
+            "-e",
+        ),
     ] = none()
-    env_file: Annotated[Texts, many("PATH", "Environment: a NAME=value in each line.")] = none()
-    env_from: Annotated[Texts, many(FROM, "Environment out of a config or secret.")] = none()
+    env_file: Annotated[
+        Texts, many("PATH", "Read environment variables from a file of NAME=value lines.")
+    ] = none()
+    env_from: Annotated[Texts, many(FROM, "Set environment variables from a config or secret.")] = (
+        none()
+    )
     container_label: Annotated[
-        Texts, many("KEY=VALUE", "Of its containers; load balancers select tasks by these.")
+        Texts,
+        many("KEY=VALUE", "Set a container label. Load balancers select tasks by these labels."),
     ] = none()
-    mount: Annotated[Texts, many("SOURCE:TARGET[:ro]", "Volume or path.")] = none()
-    config: Annotated[Texts, many(SHOWN, "Config as a file, or as a directory of keys.")] = none()
-    secret: Annotated[Texts, many(SHOWN, "Secret, likewise.")] = none()
+    mount: Annotated[Texts, many("SOURCE:TARGET[:ro]", "Mount a volume or a host path.")] = none()
+    config: Annotated[
+        Texts, many(SHOWN, "Mount a config as a file, or its keys as a directory.")
+    ] = none()
+    secret: Annotated[
+        Texts, many(SHOWN, "Mount a secret as a file, or its keys as a directory.")
+    ] = none()
     entrypoint: Annotated[
-        str, typer.Option(metavar="COMMAND", help="Instead of the image's.", show_default=False)
+        str,
+        typer.Option(
+            metavar="COMMAND", help="Override the image's ENTRYPOINT.", show_default=False
+        ),
     ] = ""
-    user: Annotated[str, typer.Option("--user", "-u", metavar="NAME|UID[:GROUP|GID]")] = ""
-    group: Annotated[Texts, many("NAME|GID", "Another group of its user.")] = none()
-    workdir: Annotated[str, typer.Option("--workdir", "-w", metavar="PATH")] = ""
-    hostname: Annotated[str, typer.Option(metavar="NAME")] = ""
+    user: Annotated[
+        str,
+        typer.Option(
+            "--user",
+            "-u",
+            metavar="NAME|UID[:GROUP|GID]",
+            help="User, and optionally group, to run as.",
+        ),
+    ] = ""
+    group: Annotated[Texts, many("NAME|GID", "Add a supplementary user group.")] = none()
+    workdir: Annotated[
+        str,
+        typer.Option(
+            "--workdir", "-w", metavar="PATH", help="Working directory inside the container."
+        ),
+    ] = ""
+    hostname: Annotated[str, typer.Option(metavar="NAME", help="Container hostname.")] = ""
     init: Annotated[
-        bool | None, typer.Option(help="Let a small init pass signals on and reap processes.")
+        bool | None,
+        typer.Option(help="Run an init process that forwards signals and reaps processes."),
     ] = None
-    read_only: Annotated[bool | None, typer.Option(help="Its root file system.")] = None
-    tty: Annotated[bool | None, typer.Option("--tty/--no-tty", "-t")] = None
-    stop_signal: Annotated[str, typer.Option(metavar="SIGNAL")] = ""
+    read_only: Annotated[
+        bool | None, typer.Option(help="Mount the container's root filesystem read-only.")
+    ] = None
+    tty: Annotated[
+        bool | None, typer.Option("--tty/--no-tty", "-t", help="Allocate a pseudo-TTY.")
+    ] = None
+    stop_signal: Annotated[
+        str, typer.Option(metavar="SIGNAL", help="Signal to stop the container.")
+    ] = ""
     stop_grace_period: Annotated[
-        str, typer.Option(metavar="DURATION", help="From the stop signal until it is killed.")
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Time to wait after the stop signal before killing the container.",
+        ),
     ] = ""
-    cap_add: Annotated[Texts, many("NAME", "Capability that it gets.", "--cap-add")] = none()
-    cap_drop: Annotated[Texts, many("NAME", "Capability that it loses.", "--cap-drop")] = none()
-    sysctl: Annotated[Texts, many("KEY=VALUE", "Kernel parameter.")] = none()
-    ulimit: Annotated[Texts, many("NAME=SOFT[:HARD]", "Resource limit of processes.")] = none()
+    cap_add: Annotated[Texts, many("NAME", "Add a Linux capability.", "--cap-add")] = none()
+    cap_drop: Annotated[Texts, many("NAME", "Drop a Linux capability.", "--cap-drop")] = none()
+    sysctl: Annotated[Texts, many("KEY=VALUE", "Set a kernel parameter.")] = none()
+    ulimit: Annotated[Texts, many("NAME=SOFT[:HARD]", "Set a ulimit.")] = none()
     oom_score_adj: Annotated[
-        int | None, typer.Option(min=-1000, max=1000, help="The highest is killed first.")
+        int | None,
+        typer.Option(
+            min=-1000,
+            max=1000,
+            help="OOM score adjustment; the process with the highest score is killed first.",
+        ),
     ] = None
-    host: Annotated[Texts, many("NAME:ADDRESS", "Line of /etc/hosts.")] = none()
-    dns: Annotated[Texts, many("ADDRESS", "Server for names that the swarm lacks.")] = none()
-    dns_search: Annotated[Texts, many("DOMAIN", "Tried after short names.")] = none()
-    dns_option: Annotated[Texts, many("OPTION", "Of the resolver.")] = none()
-    device: Annotated[Texts, many("PATH[:PATH_INSIDE[:rwm]]", "Device of the node.")] = none()
-    gpus: Annotated[str, typer.Option(metavar="all|N", help="GPUs, by the engine's driver.")] = ""
-    log_driver: Annotated[str, typer.Option(metavar="NAME", help="Of the engine.")] = ""
-    log_opt: Annotated[Texts, many("KEY=VALUE", "Option of the log driver.")] = none()
-    pull: Annotated[
-        str, typer.Option(metavar="missing|always|never", help="When to ask an image's registry.")
+    host: Annotated[Texts, many("NAME:ADDRESS", "Add a host-to-IP mapping to /etc/hosts.")] = none()
+    dns: Annotated[Texts, many("ADDRESS", "Add a DNS server for names outside the swarm.")] = none()
+    dns_search: Annotated[Texts, many("DOMAIN", "Add a DNS search domain.")] = none()
+    dns_option: Annotated[Texts, many("OPTION", "Add a DNS resolver option.")] = none()
+    device: Annotated[
+        Texts, many("PATH[:PATH_INSIDE[:rwm]]", "Add a host device to the container.")
+    ] = none()
+    gpus: Annotated[
+        str,
+        typer.Option(
+            metavar="all|N", help="GPUs to add to the container, through the engine's GPU driver."
+        ),
     ] = ""
-    health_cmd: Annotated[str, typer.Option(metavar="COMMAND", help="Run by the shell.")] = ""
-    health_interval: Annotated[str, typer.Option(metavar="DURATION")] = ""
-    health_timeout: Annotated[str, typer.Option(metavar="DURATION")] = ""
-    health_retries: Annotated[int | None, typer.Option(min=1)] = None
+    log_driver: Annotated[
+        str, typer.Option(metavar="NAME", help="Logging driver of the container engine.")
+    ] = ""
+    log_opt: Annotated[Texts, many("KEY=VALUE", "Set a logging driver option.")] = none()
+    pull: Annotated[
+        str, typer.Option(metavar="missing|always|never", help="Image pull policy.")
+    ] = ""
+    health_cmd: Annotated[
+        str, typer.Option(metavar="COMMAND", help="Shell command to run to check health.")
+    ] = ""
+    health_interval: Annotated[
+        str, typer.Option(metavar="DURATION", help="Time between health checks.")
+    ] = ""
+    health_timeout: Annotated[
+        str, typer.Option(metavar="DURATION", help="Maximum time for one health check.")
+    ] = ""
+    health_retries: Annotated[
+        int | None, typer.Option(min=1, help="Consecutive failures needed to report unhealthy.")
+    ] = None
     health_start_period: Annotated[
-        str, typer.Option(metavar="DURATION", help="Failures before this is over do not count.")
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Start period during which failed health checks are not counted.",
+        ),
     ] = ""
     health_start_interval: Annotated[
-        str, typer.Option(metavar="DURATION", help="Between checks until then.")
+        str,
+        typer.Option(
+            metavar="DURATION", help="Time between health checks during the start period."
+        ),
     ] = ""
     no_healthcheck: Annotated[
-        bool, typer.Option("--no-healthcheck", help="Not even the image's own.")
+        bool,
+        typer.Option(
+            "--no-healthcheck", help="Disable health checks, including the image's HEALTHCHECK."
+        ),
     ] = False
     startup_probe: Annotated[
-        str, typer.Option(metavar="PROBE", help="http:8080/up, tcp:80, grpc:90 or exec:COMMAND.")
+        str,
+        typer.Option(
+            metavar="PROBE",
+            help="Startup probe: http:8080/up, tcp:80, grpc:90 or exec:COMMAND, optionally "
+            "preceded by settings such as period=2s,timeout=1s.",
+        ),
     ] = ""
     readiness_probe: Annotated[
-        str, typer.Option(metavar="PROBE", help="Likewise; period=2s,timeout=1s,... before it.")
+        str,
+        typer.Option(metavar="PROBE", help="Readiness probe, in the format of --startup-probe."),
     ] = ""
-    liveness_probe: Annotated[str, typer.Option(metavar="PROBE", help="Likewise.")] = ""
+    liveness_probe: Annotated[
+        str, typer.Option(metavar="PROBE", help="Liveness probe, in the format of --startup-probe.")
+    ] = ""
     post_start: Annotated[
-        str, typer.Option(metavar="HOOK", help="Run after the start: exec:COMMAND or http:80/x.")
+        str,
+        typer.Option(
+            metavar="HOOK",
+            help="Hook to run after the container starts: exec:COMMAND or http:PORT/PATH.",
+        ),
     ] = ""
     pre_stop: Annotated[
-        str, typer.Option(metavar="HOOK", help="Run before the stop signal, within the grace.")
+        str,
+        typer.Option(
+            metavar="HOOK", help="Hook to run before the stop signal, within the stop grace period."
+        ),
     ] = ""
 
 
@@ -110,7 +196,7 @@ PULL_POLICIES = {
 
 
 def apply_to_container(container: ContainerSpec, flags: ContainerFlags) -> None:
-    """Change `container` as the flags say. Raises typer.BadParameter."""
+    """Apply the flags to `container`. Raises typer.BadParameter."""
     container.environment.update(variables(flags.env, flags.env_file))
     container.labels.update(pairs(flags.container_label))
     if flags.entrypoint:

@@ -1,4 +1,4 @@
-"""The flags that say when a cron job runs, and what becomes of its runs."""
+"""Flags for a cron job's schedule, concurrency and history."""
 
 from __future__ import annotations
 
@@ -16,42 +16,54 @@ from swarmpy.pb.specs_pb2 import CronJobSpec
 
 @dataclass(frozen=True)
 class CronFlags:
-    """What a cron job has beside what it runs."""
+    """Cron job settings other than the job's own spec."""
 
     time_zone: Annotated[
-        str, typer.Option(metavar="ZONE", help="Europe/Berlin or alike. Default: UTC.")
+        str,
+        typer.Option(
+            metavar="ZONE", help="Time zone of the schedule (e.g. Europe/Berlin). Default: UTC."
+        ),
     ] = ""
     concurrency: Annotated[
-        str, typer.Option(metavar="allow|forbid|replace", help="Of runs. Default: allow.")
+        str,
+        typer.Option(
+            metavar="allow|forbid|replace", help="Policy for concurrent runs. Default: allow."
+        ),
     ] = ""
     starting_deadline: Annotated[
-        str, typer.Option(metavar="DURATION", help="A run that is later is left out.")
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Skip a run that cannot start within this time of its schedule.",
+        ),
     ] = ""
     suspend: Annotated[
-        bool | None, typer.Option("--suspend/--no-suspend", help="Start no runs for now.")
+        bool | None, typer.Option("--suspend/--no-suspend", help="Do not start new runs.")
     ] = None
     successful_history: Annotated[
-        int | None, typer.Option(min=0, help="Completed runs that are kept. Default: 3.")
+        int | None, typer.Option(min=0, help="Number of successful runs to keep. Default: 3.")
     ] = None
     failed_history: Annotated[
-        int | None, typer.Option(min=0, help="Failed runs that are kept. Default: 1.")
+        int | None, typer.Option(min=0, help="Number of failed runs to keep. Default: 1.")
     ] = None
 
 
 @dataclass(frozen=True, slots=True)
 class CreateFlags(SpecFlags, CronFlags):
-    """What a cron job shall be."""
+    """Flags of `cronjob create`."""
 
 
 @dataclass(frozen=True, slots=True)
 class UpdateFlags(ChangeFlags, CronFlags):
-    """What becomes of a cron job that is there."""
+    """Flags of `cronjob update`."""
 
-    schedule: Annotated[str, typer.Option(help="'*/5 * * * *', @hourly or alike.")] = ""
+    schedule: Annotated[
+        str, typer.Option(help="Cron schedule (e.g. '*/5 * * * *' or @hourly).")
+    ] = ""
 
 
 def apply_cron_flags(spec: CronJobSpec, flags: CronFlags) -> None:
-    """Change `spec` as the flags say. Raises typer.BadParameter."""
+    """Apply the flags to `spec`. Raises typer.BadParameter."""
     spec.time_zone = flags.time_zone or spec.time_zone
     if flags.concurrency:
         spec.concurrency_policy = one_of(POLICIES, flags.concurrency, "--concurrency")

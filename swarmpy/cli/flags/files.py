@@ -1,4 +1,4 @@
-"""Reads what people type of configs and secrets: where they come from, how tasks see them."""
+"""Flags for the content of configs and secrets, and parsers for references to them."""
 
 from __future__ import annotations
 
@@ -19,32 +19,58 @@ SHOWN = "NAME[:/PATH][,key=KEY][,version=N][,live][,uid=N][,gid=N][,mode=0440]"
 FROM = "config|secret:NAME[,key=KEY,variable=NAME][,prefix=TEXT][,optional]"
 
 FileArgument = Annotated[
-    str, typer.Argument(metavar="[FILE]", help="- is stdin. Without it, keys are given.")
+    str,
+    typer.Argument(
+        metavar="[FILE]",
+        help="File to read, or - for stdin. Omit it when using the --from-* flags.",
+    ),
 ]
 FromFileOption = Annotated[
     list[str] | None,
-    typer.Option(metavar="[KEY=]PATH", help="A key out of a file, or one for each of a directory."),
+    typer.Option(
+        metavar="[KEY=]PATH",
+        help="Add a key from a file, or one key for each file in a directory. Can be repeated.",
+    ),
 ]
 FromLiteralOption = Annotated[
-    list[str] | None, typer.Option(metavar="KEY=VALUE", help="A key, as it is typed.")
+    list[str] | None,
+    typer.Option(metavar="KEY=VALUE", help="Add a key with a literal value. Can be repeated."),
 ]
 FromEnvFileOption = Annotated[
-    list[str] | None, typer.Option(metavar="PATH", help="A key for each NAME=value in it.")
+    list[str] | None,
+    typer.Option(
+        metavar="PATH", help="Add a key for each NAME=value line of a file. Can be repeated."
+    ),
 ]
 TemplateOption = Annotated[
-    bool, typer.Option("--template", help="Filled in for each task: {{.Task.Slot}} and the like.")
+    bool,
+    typer.Option(
+        "--template", help="Expand the content as a template for each task (e.g. {{.Task.Slot}})."
+    ),
 ]
 DriverOption = Annotated[
-    str, typer.Option("--template-driver", metavar="golang", help="Docker's word for --template.")
+    str,
+    typer.Option(
+        "--template-driver",
+        metavar="golang",
+        help="Template driver; golang is equivalent to --template.",
+    ),
 ]
 LabelOption = Annotated[
-    list[str] | None, typer.Option("--label", "-l", metavar="KEY=VALUE", show_default=False)
+    list[str] | None,
+    typer.Option(
+        "--label",
+        "-l",
+        metavar="KEY=VALUE",
+        show_default=False,
+        help="Set a label. Can be repeated.",
+    ),
 ]
 
 
 @dataclass(frozen=True, slots=True)
 class Given:
-    """What goes into a config or secret: `data`, or else `entries`."""
+    """The content of a config or secret: either `data` or `entries`."""
 
     data: bytes
     entries: dict[str, bytes]
@@ -56,10 +82,10 @@ def given_content(
     from_literal: Sequence[str] | None,
     from_env_file: Sequence[str] | None,
 ) -> Given:
-    """Return what flags and argument say.
+    """Read the content from the FILE argument or the --from-* flags.
 
     Raises:
-        typer.BadParameter: there is nothing, or both kinds.
+        typer.BadParameter: neither or both were given.
         InvalidInput: a file cannot be read.
     """
     entries: dict[str, bytes] = {}
@@ -74,33 +100,36 @@ def given_content(
         for key, line in read_dotenv(text, path).items():
             entries[key] = (line or "").encode()
     if bool(file) == bool(entries):
-        raise typer.BadParameter("give FILE, or keys by --from-file and the like")
+        raise typer.BadParameter(
+            "specify either FILE or keys (--from-file, --from-literal, --from-env-file)"
+        )
     return Given(read_given(file) if file else b"", entries)
 
 
 def _files(path: Path) -> list[Path]:
-    """Return the files of a directory, or the one file itself."""
+    """Return the files in `path` if it is a directory, otherwise `path` itself."""
     if not path.is_dir():
         return [path]
     found = sorted(one for one in path.iterdir() if one.is_file())
     if not found:
-        raise InvalidInput(f"{path}: there are no files in it")
+        raise InvalidInput(f"{path}: the directory contains no files")
     return found
 
 
 def config_reference(text: str) -> FileReference:
-    """A config without a target lies in the container's root."""
+    """Parse a config reference. The default target is in the container's root directory."""
     return file_reference(text, "")
 
 
 def secret_reference(text: str) -> FileReference:
-    """A secret without a target lies in /run/secrets."""
+    """Parse a secret reference. The default target is in /run/secrets."""
     return file_reference(text, "/run/secrets")
 
 
 def file_reference(text: str, directory: str) -> FileReference:
-    """Return the file of `NAME[:/TARGET][,...]` or `source=NAME,target=TARGET,...`; without an
-    absolute target it lies in `directory`.
+    """Parse `NAME[:/TARGET][,...]` or `source=NAME,target=TARGET,...`.
+
+    A missing or relative target is resolved against `directory`.
     """
     first, *options = long_form(text)
     reference = FileReference()
@@ -121,19 +150,21 @@ def file_reference(text: str, directory: str) -> FileReference:
             case "live" if not value:
                 reference.on_change = FILE_CHANGE_LIVE
             case _:
-                raise typer.BadParameter(f"{text!r}: '{key}={value}' is none of {SHOWN}")
+                raise typer.BadParameter(
+                    f"invalid option '{key}={value}' in {text!r}: expected {SHOWN}"
+                )
     reference.target = str(PurePosixPath(directory or "/", reference.target or reference.name))
     if not reference.name:
-        raise typer.BadParameter(f"{text!r} is not {SHOWN}")
+        raise typer.BadParameter(f"invalid reference {text!r}: expected {SHOWN}")
     return reference
 
 
 def environment_source(text: str) -> EnvironmentSource:
-    """Return the variables of `config:NAME,...` or `secret:NAME,...`."""
+    """Parse `config:NAME,...` or `secret:NAME,...`."""
     whole, *options = text.split(",")
     kind, _, name = whole.partition(":")
     if kind not in {"config", "secret"} or not name:
-        raise typer.BadParameter(f"{text!r} is not {FROM}")
+        raise typer.BadParameter(f"invalid environment source {text!r}: expected {FROM}")
     source = EnvironmentSource()
     reference = source.config if kind == "config" else source.secret
     reference.name = name
@@ -147,7 +178,7 @@ def environment_source(text: str) -> EnvironmentSource:
             case "optional" if not value:
                 source.optional = True
             case _:
-                raise typer.BadParameter(f"{text!r}: {option!r} is none of {FROM}")
+                raise typer.BadParameter(f"invalid option {option!r} in {text!r}: expected {FROM}")
     if reference.key and not source.variable:
         source.variable = reference.key
     return source

@@ -1,4 +1,4 @@
-"""Mounts as people write them."""
+"""Parses the value of --mount."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MOUNT_TYPES = {
 
 
 def mount(text: str) -> Mount:
-    """Return the mount of `SOURCE:TARGET[:ro]` or `type=...,source=...,target=...[,readonly]`."""
+    """Parse `SOURCE:TARGET[:ro]` or `type=...,source=...,target=...[,readonly]`."""
     return _long_mount(text) if "=" in text else _short_mount(text)
 
 
@@ -26,7 +26,7 @@ def _short_mount(text: str) -> Mount:
     target, _, mode = rest.partition(":")
     if not source or mode not in {"", "ro", "rw"}:
         raise typer.BadParameter(
-            f"{text!r} is not a mount; write data:/var/lib/data or /etc:/etc:ro"
+            f"invalid mount {text!r}: expected a value such as data:/var/lib/data or /etc:/etc:ro"
         )
     kind = MOUNT_TYPE_BIND if source.startswith("/") else MOUNT_TYPE_VOLUME
     return _checked_mount(
@@ -56,18 +56,25 @@ def _long_mount(text: str) -> Mount:
                 result.tmpfs_mode = int(value, 8)
             case _:
                 raise typer.BadParameter(
-                    f"{text!r}: {key}={value} is none of type=volume|bind|tmpfs, source=, target=, "
-                    "readonly, bind-propagation=, volume-nocopy, tmpfs-size=, tmpfs-mode=; "
-                    "what drives a volume is said to `swarmpy volume create`"
+                    f"invalid option '{key}={value}' in {text!r}: expected "
+                    "type=volume|bind|tmpfs, source=, target=, readonly, bind-propagation=, "
+                    "volume-nocopy, tmpfs-size= or tmpfs-mode=; set volume drivers with "
+                    "`swarmpy volume create`"
                 )
     return _checked_mount(result, text)
 
 
 def _checked_mount(result: Mount, text: str) -> Mount:
     if not PurePosixPath(result.target).is_absolute():
-        raise typer.BadParameter(f"{text!r}: the target is an absolute path in the container")
+        raise typer.BadParameter(
+            f"invalid mount {text!r}: the target must be an absolute path in the container"
+        )
     if result.type == MOUNT_TYPE_BIND and not PurePosixPath(result.source).is_absolute():
-        raise typer.BadParameter(f"{text!r}: a bind mount's source is an absolute path of the node")
+        raise typer.BadParameter(
+            f"invalid mount {text!r}: a bind source must be an absolute path on the node"
+        )
     if (result.type == MOUNT_TYPE_TMPFS) == bool(result.source):
-        raise typer.BadParameter(f"{text!r}: a volume needs a source, and tmpfs has none")
+        raise typer.BadParameter(
+            f"invalid mount {text!r}: a volume requires a source, and tmpfs must not have one"
+        )
     return result

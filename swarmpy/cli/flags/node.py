@@ -1,4 +1,4 @@
-"""The flags that `init` and `join` share: what this node is, and where it listens."""
+"""Flags that configure the local node, shared by `init`, `join` and `restore`."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ from swarmpy.daemon.settings import (
 from swarmpy.security.node_key import passphrase_of_file
 
 StateDirOption = Annotated[
-    Path | None, typer.Option(help="Where the node keeps its state.", show_default=False)
+    Path | None, typer.Option(help="State directory of the node.", show_default=False)
 ]
 ReadyTimeoutOption = Annotated[
     float | None,
     typer.Option(
         parser=duration_s,
         metavar="DURATION",
-        help="How long to wait for the node to be ready; 30s unless set. If it is set, only a "
-        "ready node exits with 0.",
+        help="Maximum time to wait for the node to become ready. If set, the exit code "
+        "is 0 only when the node is ready. Default: 30s.",
         show_default=False,
     ),
 ]
@@ -41,91 +41,105 @@ ReadyTimeoutOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class NodeFlags:
-    """Whatever is left out is found out."""
+    """Node settings. Omitted values are detected or take their defaults."""
 
     advertise_addr: Annotated[
-        str, typer.Option(help="Address that other nodes reach this one by.", show_default=False)
+        str, typer.Option(help="Address advertised to other nodes.", show_default=False)
     ] = ""
     listen_addr: Annotated[
-        str, typer.Option(help="The one address to listen on, for everything.")
-    ] = "0.0.0.0"  # noqa: S104  every listener asks for a certificate
+        str, typer.Option(help="Address on which all of the node's ports listen.")
+    ] = "0.0.0.0"  # noqa: S104  # every listener requires a certificate
     data_path_addr: Annotated[
         str,
         typer.Option(
             "--data-path-addr",
             "--data-addr",
-            help="Address of this node for overlay networks; default: the advertised one.",
+            help="Address for overlay network traffic. Default: the advertised address.",
         ),
     ] = ""
-    cluster_port: Annotated[int, typer.Option(help="For managers and joining.")] = CLUSTER_PORT
-    api_port: Annotated[int, typer.Option(help="For agents and clients.")] = API_PORT
-    gossip_port: Annotated[int, typer.Option(help="Between all nodes, UDP and TCP.")] = GOSSIP_PORT
+    cluster_port: Annotated[
+        int, typer.Option(help="Port for traffic between managers and for joining.")
+    ] = CLUSTER_PORT
+    api_port: Annotated[int, typer.Option(help="API port for agents and clients.")] = API_PORT
+    gossip_port: Annotated[
+        int, typer.Option(help="Gossip port between all nodes (UDP and TCP).")
+    ] = GOSSIP_PORT
     runtime: Annotated[
-        str, typer.Option(metavar="docker|process|auto", help="What runs containers.")
+        str, typer.Option(metavar="docker|process|auto", help="Container runtime.")
     ] = "auto"
     state_dir: StateDirOption = None
     published_addr: Annotated[
-        str, typer.Option(help="Where published ports and HTTP answer; default: --listen-addr.")
+        str,
+        typer.Option(help="Address for published ports and HTTP ingress. Default: --listen-addr."),
     ] = ""
     data_plane: Annotated[
         str,
         typer.Option(
             metavar="nftables|ipvs|mesh|auto",
-            help="What carries service traffic: the kernel, in two ways, or a router in Python.",
+            help="Data plane for service traffic: nftables or ipvs in the kernel, or mesh, "
+            "a userspace proxy.",
         ),
     ] = "auto"
     ipvs_scheduler: Annotated[
         str,
         typer.Option(
             metavar="wrr|rr|wlc|lc|sh|mh",
-            help="Which task IPVS gives a connection: the next in turn, the one with the fewest "
-            "(rr, lc: whatever their weights), or by the client's address.",
+            help="IPVS scheduler: round robin (wrr, rr), least connections (wlc, lc) or a "
+            "hash of the client address (sh, mh). rr and lc ignore weights.",
         ),
     ] = "wrr"
     http_port: Annotated[
-        int, typer.Option(help="Where HTTP requests are routed; 0: this node routes none.")
+        int, typer.Option(help="HTTP ingress port; 0 disables it on this node.")
     ] = 80
-    https_port: Annotated[int, typer.Option(help="The same for HTTPS.")] = 443
+    https_port: Annotated[
+        int, typer.Option(help="HTTPS ingress port; 0 disables it on this node.")
+    ] = 443
     proxy_protocol_from: Annotated[
         list[str],
         typer.Option(
             metavar="CIDR",
-            help="Load balancers before HTTP and HTTPS that name their clients by PROXY protocol. "
-            "Often, if needed.",
+            help="Accept the PROXY protocol on the ingress ports from load balancers in "
+            "this range. Can be repeated.",
         ),
     ] = field(default_factory=list)
     metrics_port: Annotated[
-        int, typer.Option(help="Where Prometheus is answered, on 127.0.0.1 alone; 0: nowhere.")
+        int, typer.Option(help="Prometheus metrics port, on 127.0.0.1 only; 0 disables it.")
     ] = 0
     kubernetes_port: Annotated[
-        int, typer.Option(help="Where a manager answers kubectl itself; 0: nowhere.")
+        int, typer.Option(help="Kubernetes API port on a manager; 0 disables it.")
     ] = 6443
-    hostname: Annotated[str, typer.Option(help="What the node calls itself.")] = ""
+    hostname: Annotated[str, typer.Option(help="Hostname of the node.")] = ""
     generic_resource: Annotated[
         list[str],
         typer.Option(
-            metavar="KIND=NUMBER", help="What it has to reserve: gpu=2. Often, if needed."
+            metavar="KIND=NUMBER",
+            help="Advertise a generic resource that tasks can reserve (e.g. gpu=2). Can be "
+            "repeated.",
         ),
     ] = field(default_factory=list)
     cluster_domain: Annotated[
-        str, typer.Option(help="What full names of services end with; the same on every node.")
+        str,
+        typer.Option(help="DNS domain of the swarm's services; must be the same on every node."),
     ] = DOMAIN
     socket: Annotated[
-        Path | None, typer.Option(help="Socket for clients of this machine.", show_default=False)
+        Path | None,
+        typer.Option(help="Path of the Unix socket for local clients.", show_default=False),
     ] = None
     key_source: Annotated[
         str,
         typer.Option(
             metavar="auto|systemd|keyring|file[:PATH]|passphrase",
-            help="Where the key is that opens the node's files; see docs/operations/encryption.md.",
+            help="Source of the key that encrypts the node's files; see "
+            "docs/operations/encryption.md.",
         ),
     ] = "auto"
     key_beside_data: Annotated[
         bool,
-        typer.Option("--key-beside-data", help="The key's file may lie in the state directory."),
+        typer.Option("--key-beside-data", help="Allow the key file to be in the state directory."),
     ] = False
     foreground: Annotated[
-        bool, typer.Option("--foreground", help="Run the node here, instead of in a daemon.")
+        bool,
+        typer.Option("--foreground", help="Run the node in the foreground instead of as a daemon."),
     ] = False
 
     def settings(self) -> Settings:
@@ -156,13 +170,13 @@ class NodeFlags:
         ).checked()
 
     def key_wish(self) -> KeyWish:
-        """Return where the node's key shall be; ask for a passphrase if it is made of one."""
+        """Return the requested key source, prompting for a passphrase if it needs one."""
         passphrase = ""
         if self.key_source == "passphrase" and passphrase_of_file() is None:
-            passphrase = ask_new_passphrase("passphrase of this node")
+            passphrase = ask_new_passphrase("node passphrase")
         return KeyWish(self.key_source, self.key_beside_data, passphrase)
 
 
 def settings_of(state_dir: Path | None) -> Settings:
-    """Return the settings of the node that lives here, or those that a new one would get."""
+    """Return default settings for `state_dir`, or for the default state directory."""
     return NodeFlags(state_dir=state_dir).settings()

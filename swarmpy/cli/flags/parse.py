@@ -1,6 +1,6 @@
-"""Reads what people type: durations, sizes, labels, limits. A mistake is a usage error.
+"""Parsers for flag values: durations, sizes, labels, limits and others.
 
-Reads the content of a config or secret: a file, or stdin as `-`.
+An invalid value raises typer.BadParameter, which the CLI reports as a usage error.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ from swarmpy.pb.types_pb2 import (
 )
 
 CONTENT_BYTES = 1 << 20
-"""A config or secret is replicated to every manager."""
+"""Size limit of a config or secret, which is replicated to every manager."""
 
 
 def read_given(file: str) -> bytes:
-    """Return the bytes. Raises InvalidInput when there are none, or too many."""
+    """Read a file, or stdin for `-`. Raises InvalidInput if it is unreadable or too large."""
     try:
         if file == "-":
             data = sys.stdin.buffer.read(CONTENT_BYTES + 1)
@@ -52,7 +52,7 @@ def read_given(file: str) -> bytes:
         raise InvalidInput(f"{file}: {error.strerror}") from error
     if len(data) > CONTENT_BYTES:
         raise InvalidInput(
-            f"{file} has more than {CONTENT_BYTES} bytes", remedy="put large files in a volume"
+            f"{file} is larger than {CONTENT_BYTES} bytes", remedy="put large files in a volume"
         )
     return data
 
@@ -70,12 +70,14 @@ _SIZE_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 
 
 def duration_s(text: str) -> float:
-    """Return seconds; a bare number is seconds."""
+    """Parse a duration into seconds. A bare number means seconds."""
     if re.fullmatch(r"\d+(\.\d+)?", text):
         return float(text)
     match = _DURATION.fullmatch(text)
     if not text or match is None:
-        raise typer.BadParameter(f"{text!r} is not a duration; write 90s, 1h30m or 500ms")
+        raise typer.BadParameter(
+            f"invalid duration {text!r}: expected a value such as 90s, 1h30m or 500ms"
+        )
     return sum(
         float(number) * unit_s
         for number, unit_s in zip(match.groups(), _DURATION_UNITS_S, strict=True)
@@ -84,53 +86,55 @@ def duration_s(text: str) -> float:
 
 
 def budget(text: str) -> Budget:
-    """Return a number of tasks, or a share of them: "3" or "25%"."""
+    """Parse a task count or percentage: "3" or "25%"."""
     found = units.budget(text)
     if found is None:
-        raise typer.BadParameter(f"{text!r} is no number of tasks; write 3 or 25%")
+        raise typer.BadParameter(f"invalid task count {text!r}: expected a value such as 3 or 25%")
     return found
 
 
 def ratio(text: str) -> float:
-    """Return a share: 0.7 for "70%" or "0.7"."""
+    """Parse "70%" or "0.7" into 0.7."""
     found = units.ratio(text)
     if found is None:
-        raise typer.BadParameter(f"{text!r} is no share; write 70% or 0.7")
+        raise typer.BadParameter(
+            f"invalid percentage {text!r}: expected a value such as 70% or 0.7"
+        )
     return found
 
 
 def size_bytes(text: str) -> int:
-    """Return bytes; k, m, g and t are powers of 1024."""
+    """Parse a size into bytes; k, m, g and t are powers of 1024."""
     match = _SIZE.fullmatch(text.strip())
     if match is None:
-        raise typer.BadParameter(f"{text!r} is not a size; write 512m or 1.5g")
+        raise typer.BadParameter(f"invalid size {text!r}: expected a value such as 512m or 1.5g")
     return round(float(match[1]) * _SIZE_UNITS[(match[2] or "").lower()])
 
 
 def nano_cpus(text: str) -> int:
-    """Return billionths of a core."""
+    """Parse a number of cores into billionths of a core."""
     if not re.fullmatch(r"\d+(\.\d+)?", text):
-        raise typer.BadParameter(f"{text!r} is not a number of cores; write 0.5 or 2")
+        raise typer.BadParameter(f"invalid CPU count {text!r}: expected a value such as 0.5 or 2")
     return round(float(text) * 1_000_000_000)
 
 
 def pair(text: str) -> tuple[str, str]:
-    """Return key and value of `KEY=VALUE`; the value may be empty, the key may not."""
+    """Parse `KEY=VALUE`. The value may be empty, but not the key."""
     key, equals, value = text.partition("=")
     if not equals or not key.strip():
-        raise typer.BadParameter(f"{text!r} is not KEY=VALUE")
+        raise typer.BadParameter(f"invalid argument {text!r}: expected KEY=VALUE")
     return key, value
 
 
 def pairs(texts: list[str]) -> dict[str, str]:
-    """Return a mapping of several `KEY=VALUE`; of equal keys the last counts."""
+    """Parse `KEY=VALUE` arguments into a dict. The last value of a key wins."""
     return dict(pair(text) for text in texts)
 
 
 def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]:
-    """Return the environment of several `KEY[=VALUE]`, on top of what files have.
+    """Return the environment variables from `files`, overridden by `KEY[=VALUE]` arguments.
 
-    A key without a value has the one that it has here; where it has none, it is left out.
+    A key without a value takes it from this process's environment, or is omitted if unset there.
     """
     found: dict[str, str | None] = {}
     for path in files:
@@ -138,14 +142,16 @@ def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]
     for text in texts:
         key, equals, value = text.partition("=")
         if not key.strip():
-            raise typer.BadParameter(f"{text!r} is neither KEY=VALUE nor KEY")
+            raise typer.BadParameter(
+                f"invalid environment variable {text!r}: expected KEY=VALUE or KEY"
+            )
         found[key] = value if equals else None
     known = {key: os.environ.get(key) if value is None else value for key, value in found.items()}
     return {key: value for key, value in known.items() if value is not None}
 
 
 def words(text: str) -> list[str]:
-    """Return a command line as a shell splits it."""
+    """Split a command line as a shell does."""
     try:
         return shlex.split(text)
     except ValueError as wrong:
@@ -153,41 +159,44 @@ def words(text: str) -> list[str]:
 
 
 def long_form(text: str) -> Iterator[tuple[str, str]]:
-    """Yield key and value of `KEY=VALUE,KEY=VALUE,KEY`, as Docker's long flags are written."""
+    """Yield the keys and values of Docker's long syntax: `KEY=VALUE,KEY=VALUE,KEY`."""
     for part in text.split(","):
         key, _, value = part.partition("=")
         yield key.strip(), value
 
 
 def counts(texts: list[str]) -> dict[str, int]:
-    """Return a mapping of several `KIND=NUMBER`."""
+    """Parse `KIND=NUMBER` arguments into a dict."""
     found = pairs(texts)
     for kind, number in found.items():
         if not re.fullmatch(r"\d{1,9}", number):
-            raise typer.BadParameter(f"'{kind}={number}' is not KIND=NUMBER; write gpu=2")
+            raise typer.BadParameter(
+                f"invalid resource '{kind}={number}': expected KIND=NUMBER, such as gpu=2"
+            )
     return {kind: int(number) for kind, number in found.items()}
 
 
 def taint(text: str) -> Taint:
-    """Return the taint of `KEY[=VALUE]:EFFECT`."""
+    """Parse `KEY[=VALUE]:EFFECT`."""
     rest, colon, effect = text.rpartition(":")
     key, _, value = rest.partition("=")
     if not colon or not key or effect not in EFFECTS:
         raise typer.BadParameter(
-            f"{text!r} is not a taint; write dedicated=db:no-schedule, with the effect "
-            f"{', '.join(EFFECTS)}"
+            f"invalid taint {text!r}: expected a value such as "
+            f"dedicated=db:no-schedule; the effects are {', '.join(EFFECTS)}"
         )
     return Taint(key=key, value=value, effect=EFFECTS[effect])
 
 
 def toleration(text: str) -> Toleration:
-    """Return what tolerates taints of `KEY[=VALUE][:EFFECT]`; what is left out may be any."""
+    """Parse `KEY[=VALUE][:EFFECT]`. An omitted value or effect matches any."""
     rest, colon, effect = text.partition(":")
     key, equals, value = rest.partition("=")
     if not key or (colon and effect not in EFFECTS):
         raise typer.BadParameter(
-            f"{text!r} names no taint; write dedicated=db:no-schedule, with the effect "
-            f"{', '.join(EFFECTS)}, or none for any"
+            f"invalid toleration {text!r}: expected a value such as "
+            "dedicated=db:no-schedule; the effect is optional and one of "
+            f"{', '.join(EFFECTS)}"
         )
     return Toleration(
         key=key,
@@ -198,27 +207,31 @@ def toleration(text: str) -> Toleration:
 
 
 def dependency(text: str) -> Dependency:
-    """Return what is waited for by `SERVICE[:CONDITION]`."""
+    """Parse `SERVICE[:CONDITION]`."""
     service, _, condition = text.partition(":")
     if not service or (condition or "started") not in CONDITIONS:
-        raise typer.BadParameter(f"{text!r} is not SERVICE or SERVICE:{'|'.join(CONDITIONS)}")
+        raise typer.BadParameter(
+            f"invalid dependency {text!r}: expected SERVICE or SERVICE:{'|'.join(CONDITIONS)}"
+        )
     return Dependency(service=service, condition=CONDITIONS[condition or "started"])
 
 
 def gpus(text: str) -> DeviceRequest:
-    """Return a request for so many GPUs, or for all."""
+    """Parse a number of GPUs, or "all"."""
     if text != "all" and not (text.isascii() and text.isdecimal() and 0 < int(text) <= 1000):
-        raise typer.BadParameter(f"{text!r} is not all, nor a number such as 1")
+        raise typer.BadParameter(
+            f"invalid GPU count {text!r}: expected 'all' or a number from 1 to 1000"
+        )
     return DeviceRequest(count=-1 if text == "all" else int(text), capabilities=["gpu"])
 
 
 def attachment(text: str) -> NetworkAttachment:
-    """Return the network of `NAME[:ALIAS[,ALIAS...]]` or `name=...,alias=...`."""
+    """Parse `NAME[:ALIAS[,ALIAS...]]` or `name=...,alias=...`."""
     if "=" in text:
         return _long_attachment(text)
     name, _, aliases = text.partition(":")
     if not name:
-        raise typer.BadParameter(f"{text!r} is not NAME or NAME:ALIAS")
+        raise typer.BadParameter(f"invalid network {text!r}: expected NAME or NAME:ALIAS")
     return NetworkAttachment(network=name, aliases=[alias for alias in aliases.split(",") if alias])
 
 
@@ -233,23 +246,32 @@ def _long_attachment(text: str) -> NetworkAttachment:
             case "ip":
                 result.address = value
             case _:
-                raise typer.BadParameter(f"{text!r}: {key!r} is none of name, alias, ip")
+                raise typer.BadParameter(
+                    f"unknown option {key!r} in {text!r}: expected name, alias or ip"
+                )
     if not result.network:
-        raise typer.BadParameter(f"{text!r} names no network; write name=back,alias=api")
+        raise typer.BadParameter(
+            f"missing network name in {text!r}: expected a value such as name=back,alias=api"
+        )
     return result
 
 
 def spread(text: str) -> str:
-    """Return the label of `spread=LABEL`, the only kind of preference there is."""
+    """Return the label of `spread=LABEL`, the only supported placement preference."""
     kind, _, label = text.partition("=")
     if kind != "spread" or not label:
-        raise typer.BadParameter(f"{text!r} is not spread=LABEL; write spread=node.labels.zone")
+        raise typer.BadParameter(
+            f"invalid placement preference {text!r}: expected a value such as "
+            "spread=node.labels.zone"
+        )
     return label
 
 
 def ulimit(text: str) -> Ulimit:
-    """Return the limit of `NAME=SOFT[:HARD]`; -1 is without bound."""
+    """Parse `NAME=SOFT[:HARD]`; -1 means unlimited."""
     match = re.fullmatch(r"(\w+)=(-1|\d{1,18})(?::(-1|\d{1,18}))?", text)
     if match is None:
-        raise typer.BadParameter(f"{text!r} is not a limit; write nofile=1024:4096")
+        raise typer.BadParameter(
+            f"invalid ulimit {text!r}: expected a value such as nofile=1024:4096"
+        )
     return Ulimit(name=match[1], soft=int(match[2]), hard=int(match[3] or match[2]))

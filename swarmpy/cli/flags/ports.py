@@ -1,4 +1,4 @@
-"""Ports as people write them."""
+"""Parses and formats published ports."""
 
 from __future__ import annotations
 
@@ -31,21 +31,27 @@ _MODES = {
 
 
 def ports(text: str) -> list[PortConfig]:
-    """Return the ports of `[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]`, or
-    of `published=...,target=...,protocol=...,mode=...`; numbers may be ranges of one length.
+    """Parse a value of --publish.
+
+    The syntax is `[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]` or
+    `published=...,target=...,protocol=...,mode=...`. Ports may be ranges of equal length.
     """
     match = _PORT.fullmatch(_short_form(text) if "=" in text else text)
     if match is None:
-        raise typer.BadParameter(f"{text!r} is not a port; write 8080:80, 53:53/udp or 80@host")
+        raise typer.BadParameter(
+            f"invalid port {text!r}: expected a value such as 8080:80, 53:53/udp or 80@host"
+        )
     address, published, target, protocol, mode = match.groups()
     if (protocol or TCP).lower() not in PROTOCOLS:
-        raise typer.BadParameter(f"{text!r}: the protocol is {KNOWN}, not {protocol}")
+        raise typer.BadParameter(f"invalid protocol {protocol!r} in {text!r}: expected {KNOWN}")
     if (mode or "mesh").lower() not in _MODES:
-        raise typer.BadParameter(f"{text!r}: the mode is mesh, host or routed, not {mode}")
+        raise typer.BadParameter(
+            f"invalid mode {mode!r} in {text!r}: expected mesh, host or routed"
+        )
     targets = _port_range(target, text)
     publish = _port_range(published, text) if published else [0] * len(targets)
     if len(publish) != len(targets):
-        raise typer.BadParameter(f"{text!r}: both ranges must have as many ports")
+        raise typer.BadParameter(f"invalid port {text!r}: both ranges must have the same length")
     return [
         PortConfig(
             published=one_published,
@@ -62,7 +68,9 @@ def _short_form(text: str) -> str:
     given = dict(long_form(text))
     known = {key: given.pop(key, "") for key in ("published", "target", "protocol", "mode")}
     if given:
-        raise typer.BadParameter(f"{text!r}: {min(given)!r} is none of {', '.join(known)}")
+        raise typer.BadParameter(
+            f"unknown option {min(given)!r} in {text!r}: expected one of {', '.join(known)}"
+        )
     published = known["published"] and f"{known['published']}:"
     return f"{published}{known['target']}/{known['protocol'] or TCP}@{known['mode'] or 'mesh'}"
 
@@ -70,17 +78,17 @@ def _short_form(text: str) -> str:
 def _port_range(digits: str, whole: str) -> Sequence[int]:
     found = units.port_range(digits)
     if found is None:
-        raise typer.BadParameter(f"{whole!r}: a port is a number from 1 to 65535")
+        raise typer.BadParameter(f"invalid port {whole!r}: expected a number from 1 to 65535")
     return found
 
 
 def port_text(ports: Iterable[PortConfig]) -> str:
-    """Return `8080:80, 53:53/udp, 443:443@host, 80@routed`."""
+    """Format ports as `8080:80, 53:53/udp, 443:443@host, 80@routed`."""
     return ", ".join(_one(port) for port in ports)
 
 
 def suffix(protocol: Protocol.ValueType) -> str:
-    """Return what follows a port: "" of TCP, else "/udp"."""
+    """Return the protocol suffix of a port: "" for TCP, otherwise "/udp" or "/sctp"."""
     return "" if protocol == PROTOCOL_TCP else f"/{protocol_word(protocol)}"
 
 

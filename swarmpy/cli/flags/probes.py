@@ -1,6 +1,7 @@
-"""Reads probes and hooks that people type: "period=2s,http:8080/ready", "exec:pg_isready -q".
+"""Parses probes and hooks, such as "period=2s,http:8080/ready" or "exec:pg_isready -q".
 
-What is to be done comes last, since a command may hold anything.
+The action comes last because a command can contain any character. Invalid input raises
+typer.BadParameter.
 """
 
 from __future__ import annotations
@@ -27,19 +28,23 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
 
 
 def probe(text: str) -> Probe:
-    """Raises typer.BadParameter, as all here do."""
+    """Parse a probe: optional settings, then the action."""
     read = Probe()
     options, kind, what = _split(text)
     for option in options:
         key, _, value = option.partition("=")
         if key not in _KEYS:
             known = ", ".join(_KEYS)
-            raise typer.BadParameter(f"{option!r} in {text!r} is none of {known} with its value")
+            raise typer.BadParameter(
+                f"unknown option {option!r} in {text!r}: expected one of {known}"
+            )
         field, meaning = _KEYS[key]
         try:
             setattr(read, field, meaning(value))
         except ValueError:
-            raise typer.BadParameter(f"{option!r} in {text!r} is no number") from None
+            raise typer.BadParameter(
+                f"invalid option {option!r} in {text!r}: expected a number"
+            ) from None
     match kind:
         case "http" | "https":
             read.http_get.CopyFrom(_http(kind, what, text))
@@ -51,21 +56,21 @@ def probe(text: str) -> Probe:
         case "exec":
             read.exec.CopyFrom(_exec(what, text))
         case _:
-            raise typer.BadParameter(f"{text!r} is no probe: write {SHAPE}")
+            raise typer.BadParameter(f"invalid probe {text!r}: expected {SHAPE}")
     return read
 
 
 def hook(text: str) -> Hook:
     options, kind, what = _split(text)
     if options or kind not in {"http", "https", "exec"}:
-        raise typer.BadParameter(f"{text!r} is no hook: write {HOOK_SHAPE}")
+        raise typer.BadParameter(f"invalid hook {text!r}: expected {HOOK_SHAPE}")
     if kind == "exec":
         return Hook(exec=_exec(what, text))
     return Hook(http_get=_http(kind, what, text))
 
 
 def _split(text: str) -> tuple[list[str], str, str]:
-    """Return the options, what kind of action it is, and which."""
+    """Return the options, the action type and the action's argument."""
     head, _, what = text.partition(":")
     *options, kind = head.split(",")
     return options, kind, what
@@ -82,11 +87,13 @@ def _exec(what: str, text: str) -> ExecAction:
     except ValueError as error:
         raise typer.BadParameter(f"{text!r}: {error}") from None
     if not command:
-        raise typer.BadParameter(f"{text!r} names no command")
+        raise typer.BadParameter(f"missing command in {text!r}")
     return ExecAction(command=command)
 
 
 def _port(word: str, text: str) -> int:
     if not word.isdecimal() or not 0 < int(word) < 65536:
-        raise typer.BadParameter(f"{word!r} in {text!r} is no port")
+        raise typer.BadParameter(
+            f"invalid port {word!r} in {text!r}: expected a number from 1 to 65535"
+        )
     return int(word)

@@ -16,8 +16,9 @@ ResolveImageOption = Annotated[
     str,
     typer.Option(
         metavar="always|changed|never",
-        help="Look up every tag at its registry, only tags that are new to the stack, or none. "
-        "With never, each task runs what the tag means on its node.",
+        help="Query the registry to resolve image digests: for every tag, only for tags "
+        "that are new to the stack, or never. With never, each node resolves the "
+        "tag itself.",
     ),
 ]
 _DISABLES_PINNING = {"always": False, "changed": False, "never": True}

@@ -1,4 +1,4 @@
-"""The flags that say what a service shall be, or each run of a cron job, as Docker calls them."""
+"""Service flags, named as in Docker. Cron jobs use them to describe each run."""
 
 from __future__ import annotations
 
@@ -15,188 +15,299 @@ PUBLISHED = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]"
 
 @dataclass(frozen=True)
 class SpecFlags(ContainerFlags):
-    """How many containers, where, and what becomes of them."""
+    """Flags that describe a service spec: scale, placement, resources and policies."""
 
-    label: Annotated[Texts, many("KEY=VALUE", "Label of the service.", "--label", "-l")] = none()
-    publish: Annotated[Texts, many(PUBLISHED, "Port.", "--publish", "-p")] = none()
-    network: Annotated[Texts, many("NAME[:ALIAS]", "Network.")] = none()
+    label: Annotated[Texts, many("KEY=VALUE", "Set a service label.", "--label", "-l")] = none()
+    publish: Annotated[Texts, many(PUBLISHED, "Publish a port.", "--publish", "-p")] = none()
+    network: Annotated[Texts, many("NAME[:ALIAS]", "Attach to a network.")] = none()
     endpoint_mode: Annotated[
-        str, typer.Option(metavar="vip|dnsrr", help="The name means one address, or each task's.")
+        str,
+        typer.Option(
+            metavar="vip|dnsrr",
+            help="Endpoint mode: resolve the service name to a virtual IP (vip) or to the "
+            "task addresses (dnsrr).",
+        ),
     ] = ""
-    constraint: Annotated[Texts, many("EXPR", "node.labels.disk==ssd or alike.")] = none()
+    constraint: Annotated[
+        Texts, many("EXPR", "Add a placement constraint (e.g. node.labels.disk==ssd).")
+    ] = none()
     placement_pref: Annotated[
-        Texts, many("spread=LABEL", "Spread over the values of node.labels.X.")
+        Texts,
+        many(
+            "spread=LABEL",
+            "Spread tasks over the values of a label (e.g. spread=node.labels.zone).",
+        ),
     ] = none()
-    toleration: Annotated[
-        Texts, many("KEY[=VALUE][:EFFECT]", "Taint of nodes that it puts up with.")
-    ] = none()
+    toleration: Annotated[Texts, many("KEY[=VALUE][:EFFECT]", "Tolerate a node taint.")] = none()
     depends_on: Annotated[
         Texts,
-        many("SERVICE[:started|healthy|completed]", "What its first tasks wait for."),
+        many(
+            "SERVICE[:started|healthy|completed]",
+            "Start the first tasks only after another service reaches a condition.",
+        ),
     ] = none()
-    replicas_max_per_node: Annotated[int | None, typer.Option(min=0, help="0: any number.")] = None
+    replicas_max_per_node: Annotated[
+        int | None, typer.Option(min=0, help="Maximum number of tasks per node; 0 is unlimited.")
+    ] = None
     replicas: Annotated[
-        int | None, typer.Option(min=0, help="How many; of a job, how many completions.")
+        int | None, typer.Option(min=0, help="Number of tasks, or of completions for a job.")
     ] = None
     parallel: Annotated[
         bool | None,
-        typer.Option("--parallel/--ordered", help="Stateful: start and stop slots all at once."),
+        typer.Option(
+            "--parallel/--ordered",
+            help="Start and stop the tasks of a stateful service in parallel, or in order.",
+        ),
     ] = None
     partition: Annotated[
-        int | None, typer.Option(min=0, help="Stateful: updates reach ordinals from here on.")
+        int | None,
+        typer.Option(
+            min=0, help="Update only the tasks of a stateful service with this ordinal or higher."
+        ),
     ] = None
     first_ordinal: Annotated[
-        int | None, typer.Option(min=0, help="Stateful: the number of the first task.")
+        int | None, typer.Option(min=0, help="Ordinal of the first task of a stateful service.")
     ] = None
     max_concurrent: Annotated[
-        int | None, typer.Option(min=0, help="Tasks of a job at a time; 0: all.")
+        int | None,
+        typer.Option(min=0, help="Number of job tasks to run concurrently; 0 runs all at once."),
     ] = None
     backoff_limit: Annotated[
-        int | None, typer.Option(min=0, help="Failed tasks that a job may have. Default: 6.")
+        int | None,
+        typer.Option(min=0, help="Number of failed tasks that a job tolerates. Default: 6."),
     ] = None
     active_deadline: Annotated[
-        str, typer.Option(metavar="DURATION", help="A job that runs longer has failed.")
+        str, typer.Option(metavar="DURATION", help="Fail a job that runs longer than this.")
     ] = ""
     ttl_after_finish: Annotated[
-        str, typer.Option(metavar="DURATION", help="A job is removed so long after its end.")
+        str, typer.Option(metavar="DURATION", help="Remove a job this long after it finishes.")
     ] = ""
-    reserve_cpu: Annotated[str, typer.Option(metavar="CORES")] = ""
-    reserve_memory: Annotated[str, typer.Option(metavar="SIZE")] = ""
+    reserve_cpu: Annotated[str, typer.Option(metavar="CORES", help="Reserve CPUs.")] = ""
+    reserve_memory: Annotated[str, typer.Option(metavar="SIZE", help="Reserve memory.")] = ""
     reserve_disk: Annotated[
-        str, typer.Option(metavar="SIZE", help="Of where the engine keeps its data.")
+        str,
+        typer.Option(metavar="SIZE", help="Reserve disk space on the engine's data filesystem."),
     ] = ""
     generic_resource: Annotated[
-        Texts, many("KIND=NUMBER", "Reserved of what nodes have: gpu=1.")
+        Texts, many("KIND=NUMBER", "Reserve a generic resource (e.g. gpu=1).")
     ] = none()
-    limit_cpu: Annotated[str, typer.Option(metavar="CORES")] = ""
-    limit_memory: Annotated[str, typer.Option(metavar="SIZE")] = ""
+    limit_cpu: Annotated[str, typer.Option(metavar="CORES", help="Limit CPUs.")] = ""
+    limit_memory: Annotated[str, typer.Option(metavar="SIZE", help="Limit memory.")] = ""
     memory_swap: Annotated[
-        str, typer.Option(metavar="SIZE|-1", help="Beyond the limit of memory; -1: any amount.")
+        str,
+        typer.Option(
+            metavar="SIZE|-1", help="Swap allowed in addition to --limit-memory; -1 is unlimited."
+        ),
     ] = ""
     memory_swappiness: Annotated[
-        int | None, typer.Option(min=0, max=100, help="How readily memory is swapped out.")
+        int | None, typer.Option(min=0, max=100, help="Tune the container's memory swappiness.")
     ] = None
-    limit_pids: Annotated[int | None, typer.Option(min=0, help="Processes; 0: any number.")] = None
+    limit_pids: Annotated[
+        int | None, typer.Option(min=0, help="Limit the number of processes; 0 is unlimited.")
+    ] = None
     container_restart: Annotated[
-        str, typer.Option(metavar="always|on-failure|never", help="In place, not by a new task.")
+        str,
+        typer.Option(
+            metavar="always|on-failure|never",
+            help="Policy for restarting containers in place, without replacing the task.",
+        ),
     ] = ""
-    restart_condition: Annotated[str, typer.Option(metavar="any|on-failure|none")] = ""
-    restart_delay: Annotated[str, typer.Option(metavar="DURATION")] = ""
-    restart_max_attempts: Annotated[int | None, typer.Option(min=0, help="0: without end.")] = None
+    restart_condition: Annotated[
+        str,
+        typer.Option(
+            metavar="any|on-failure|none", help="Condition under which a task is restarted."
+        ),
+    ] = ""
+    restart_delay: Annotated[
+        str, typer.Option(metavar="DURATION", help="Delay between restart attempts.")
+    ] = ""
+    restart_max_attempts: Annotated[
+        int | None,
+        typer.Option(min=0, help="Maximum number of restarts before giving up; 0 is unlimited."),
+    ] = None
     restart_window: Annotated[
-        str, typer.Option(metavar="DURATION", help="Attempts before it are forgotten.")
+        str, typer.Option(metavar="DURATION", help="Window in which restart attempts are counted.")
     ] = ""
-    update_parallelism: Annotated[int | None, typer.Option(min=0, help="0: all at once.")] = None
-    update_delay: Annotated[str, typer.Option(metavar="DURATION")] = ""
+    update_parallelism: Annotated[
+        int | None,
+        typer.Option(
+            min=0, help="Maximum number of tasks updated simultaneously; 0 updates all at once."
+        ),
+    ] = None
+    update_delay: Annotated[
+        str, typer.Option(metavar="DURATION", help="Delay between updates.")
+    ] = ""
     update_monitor: Annotated[
-        str, typer.Option(metavar="DURATION", help="So long a new task must stay up.")
+        str, typer.Option(metavar="DURATION", help="Time to monitor each updated task for failure.")
     ] = ""
-    update_failure_action: Annotated[str, typer.Option(metavar="pause|continue|rollback")] = ""
+    update_failure_action: Annotated[
+        str, typer.Option(metavar="pause|continue|rollback", help="Action on update failure.")
+    ] = ""
     update_max_failure_ratio: Annotated[
-        str, typer.Option(metavar="N%", help="Of tasks that may fail before that.")
+        str, typer.Option(metavar="N%", help="Failure rate to tolerate during an update.")
     ] = ""
-    update_order: Annotated[str, typer.Option(metavar="stop-first|start-first")] = ""
+    update_order: Annotated[
+        str, typer.Option(metavar="stop-first|start-first", help="Update order.")
+    ] = ""
     update_max_surge: Annotated[
-        str, typer.Option(metavar="N|N%", help="Tasks beyond the size while an update goes on.")
+        str,
+        typer.Option(
+            metavar="N|N%", help="Maximum number of tasks above the desired count during an update."
+        ),
     ] = ""
     update_max_unavailable: Annotated[
-        str, typer.Option(metavar="N|N%", help="Tasks that may be missing meanwhile.")
+        str,
+        typer.Option(metavar="N|N%", help="Maximum number of unavailable tasks during an update."),
     ] = ""
     update_progress_deadline: Annotated[
-        str, typer.Option(metavar="DURATION", help="By then a new task must run.")
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Maximum time for a new task to start running during an update.",
+        ),
     ] = ""
-    rollback_parallelism: Annotated[int | None, typer.Option(min=0, help="0: all at once.")] = None
-    rollback_delay: Annotated[str, typer.Option(metavar="DURATION")] = ""
-    rollback_monitor: Annotated[str, typer.Option(metavar="DURATION")] = ""
-    rollback_failure_action: Annotated[str, typer.Option(metavar="pause|continue")] = ""
-    rollback_max_failure_ratio: Annotated[str, typer.Option(metavar="N%")] = ""
-    rollback_order: Annotated[str, typer.Option(metavar="stop-first|start-first")] = ""
-    autoscale_min: Annotated[
-        int | None, typer.Option(min=1, help="Least replicas of a service that scales itself.")
+    rollback_parallelism: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            help="Maximum number of tasks rolled back simultaneously; 0 rolls back all at once.",
+        ),
     ] = None
-    autoscale_max: Annotated[int | None, typer.Option(min=1, help="Most of them.")] = None
-    autoscale_cpu: Annotated[
-        str, typer.Option(metavar="N%", help="Use of what is reserved that it aims at.")
+    rollback_delay: Annotated[
+        str, typer.Option(metavar="DURATION", help="Delay between task rollbacks.")
     ] = ""
-    autoscale_memory: Annotated[str, typer.Option(metavar="N%", help="Likewise.")] = ""
+    rollback_monitor: Annotated[
+        str,
+        typer.Option(metavar="DURATION", help="Time to monitor each rolled-back task for failure."),
+    ] = ""
+    rollback_failure_action: Annotated[
+        str, typer.Option(metavar="pause|continue", help="Action on rollback failure.")
+    ] = ""
+    rollback_max_failure_ratio: Annotated[
+        str, typer.Option(metavar="N%", help="Failure rate to tolerate during a rollback.")
+    ] = ""
+    rollback_order: Annotated[
+        str, typer.Option(metavar="stop-first|start-first", help="Rollback order.")
+    ] = ""
+    autoscale_min: Annotated[
+        int | None, typer.Option(min=1, help="Minimum number of replicas when autoscaling.")
+    ] = None
+    autoscale_max: Annotated[
+        int | None, typer.Option(min=1, help="Maximum number of replicas when autoscaling.")
+    ] = None
+    autoscale_cpu: Annotated[
+        str, typer.Option(metavar="N%", help="Target CPU utilization, relative to the reservation.")
+    ] = ""
+    autoscale_memory: Annotated[
+        str,
+        typer.Option(metavar="N%", help="Target memory utilization, relative to the reservation."),
+    ] = ""
     autoscale_tolerance: Annotated[
-        str, typer.Option(metavar="N%", help="So far from its aim it stays. Default: 10%.")
+        str,
+        typer.Option(
+            metavar="N%",
+            help="Deviation from the target that does not trigger scaling. Default: 10%.",
+        ),
     ] = ""
     autoscale_down_window: Annotated[
-        str, typer.Option(metavar="DURATION", help="So long fewer must do. Default: 5m.")
+        str,
+        typer.Option(
+            metavar="DURATION", help="Stabilization window for scaling down. Default: 5m."
+        ),
     ] = ""
     autoscale_up_window: Annotated[
-        str, typer.Option(metavar="DURATION", help="So long more must be needed. Default: 0.")
+        str,
+        typer.Option(metavar="DURATION", help="Stabilization window for scaling up. Default: 0."),
     ] = ""
     priority: Annotated[
-        int | None, typer.Option(help="Tasks of a higher one are placed first, and find room.")
+        int | None,
+        typer.Option(
+            help="Scheduling priority. Higher-priority tasks are placed first and can "
+            "preempt others."
+        ),
     ] = None
     disruption_max_unavailable: Annotated[
-        str, typer.Option(metavar="N|N%", help="Tasks that a drain may take away at once.")
+        str,
+        typer.Option(
+            metavar="N|N%", help="Maximum number of tasks that a drain may evict at once."
+        ),
     ] = ""
     disruption_min_available: Annotated[
-        str, typer.Option(metavar="N|N%", help="Tasks that it must leave.")
+        str,
+        typer.Option(
+            metavar="N|N%", help="Minimum number of tasks that must stay available during a drain."
+        ),
     ] = ""
     revisions_kept: Annotated[
-        int | None, typer.Option(min=0, help="Past ones, to return to. Default: 10.")
+        int | None,
+        typer.Option(min=0, help="Number of old revisions to keep for rollback. Default: 10."),
     ] = None
     no_resolve_image: Annotated[
         bool | None,
         typer.Option(
-            "--no-resolve-image/--resolve-image", help="A tag means what it does at each start."
+            "--no-resolve-image/--resolve-image",
+            help="Do not pin the image to a digest; resolve the tag each time a task starts.",
         ),
     ] = None
     with_registry_auth: Annotated[
         bool,
         typer.Option(
-            "--with-registry-auth", help="Needs no saying: nodes use what `registry login` keeps."
+            "--with-registry-auth",
+            help="Accepted for Docker compatibility. Nodes always use the credentials from "
+            "swarmpy registry login.",
         ),
     ] = False
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceFlags(SpecFlags, WaitFlags):
-    """What a service shall be, and whether to wait until it is."""
+    """Flags of `service create`."""
 
 
 @dataclass(frozen=True)
 class ChangeFlags(SpecFlags):
-    """What becomes of a spec that is there, beside what it shall be."""
+    """Flags that modify an existing spec, in addition to those that describe a new one."""
 
-    image: Annotated[str, typer.Option(help="The new image.", show_default=False)] = ""
+    image: Annotated[str, typer.Option(help="New container image.", show_default=False)] = ""
     args: Annotated[
-        str, typer.Option(metavar="ARGUMENTS", help="Of its command.", show_default=False)
+        str, typer.Option(metavar="ARGUMENTS", help="New command arguments.", show_default=False)
     ] = ""
-    env_rm: Annotated[Texts, many("KEY", "Environment to take away.")] = none()
-    label_rm: Annotated[Texts, many("KEY", "Label to take away.")] = none()
-    container_label_rm: Annotated[Texts, many("KEY", "Likewise, of its containers.")] = none()
-    publish_rm: Annotated[Texts, many("TARGET[/udp|/sctp]", "Port to close.")] = none()
-    mount_rm: Annotated[Texts, many("TARGET", "Mount to take away.")] = none()
-    config_rm: Annotated[Texts, many("NAME", "Config to take away.")] = none()
-    secret_rm: Annotated[Texts, many("NAME", "Secret to take away.")] = none()
-    network_rm: Annotated[Texts, many("NAME", "Network to leave.")] = none()
-    constraint_rm: Annotated[Texts, many("EXPR", "Constraint to drop.")] = none()
-    placement_pref_rm: Annotated[Texts, many("spread=LABEL", "Preference to drop.")] = none()
-    generic_resource_rm: Annotated[Texts, many("KIND", "Reservation to drop.")] = none()
-    group_rm: Annotated[Texts, many("NAME|GID", "Group to leave.")] = none()
-    sysctl_rm: Annotated[Texts, many("KEY", "Kernel parameter to leave alone.")] = none()
-    ulimit_rm: Annotated[Texts, many("NAME", "Resource limit to drop.")] = none()
-    host_rm: Annotated[Texts, many("NAME", "Line of /etc/hosts to drop.")] = none()
-    dns_rm: Annotated[Texts, many("ADDRESS", "Name server to drop.")] = none()
-    dns_search_rm: Annotated[Texts, many("DOMAIN", "Search domain to drop.")] = none()
-    dns_option_rm: Annotated[Texts, many("OPTION", "Option of the resolver to drop.")] = none()
-    toleration_rm: Annotated[Texts, many("KEY", "Taint to put up with no more.")] = none()
-    depends_on_rm: Annotated[Texts, many("SERVICE", "What to wait for no more.")] = none()
+    env_rm: Annotated[Texts, many("KEY", "Remove an environment variable.")] = none()
+    label_rm: Annotated[Texts, many("KEY", "Remove a service label.")] = none()
+    container_label_rm: Annotated[Texts, many("KEY", "Remove a container label.")] = none()
+    publish_rm: Annotated[
+        Texts, many("TARGET[/udp|/sctp]", "Remove a published port by its target port.")
+    ] = none()
+    mount_rm: Annotated[Texts, many("TARGET", "Remove a mount by its target path.")] = none()
+    config_rm: Annotated[Texts, many("NAME", "Remove a config.")] = none()
+    secret_rm: Annotated[Texts, many("NAME", "Remove a secret.")] = none()
+    network_rm: Annotated[Texts, many("NAME", "Detach from a network.")] = none()
+    constraint_rm: Annotated[Texts, many("EXPR", "Remove a placement constraint.")] = none()
+    placement_pref_rm: Annotated[Texts, many("spread=LABEL", "Remove a placement preference.")] = (
+        none()
+    )
+    generic_resource_rm: Annotated[
+        Texts, many("KIND", "Remove a generic resource reservation.")
+    ] = none()
+    group_rm: Annotated[Texts, many("NAME|GID", "Remove a supplementary user group.")] = none()
+    sysctl_rm: Annotated[Texts, many("KEY", "Remove a kernel parameter.")] = none()
+    ulimit_rm: Annotated[Texts, many("NAME", "Remove a ulimit.")] = none()
+    host_rm: Annotated[Texts, many("NAME", "Remove a host-to-IP mapping.")] = none()
+    dns_rm: Annotated[Texts, many("ADDRESS", "Remove a DNS server.")] = none()
+    dns_search_rm: Annotated[Texts, many("DOMAIN", "Remove a DNS search domain.")] = none()
+    dns_option_rm: Annotated[Texts, many("OPTION", "Remove a DNS resolver option.")] = none()
+    toleration_rm: Annotated[Texts, many("KEY", "Remove a toleration.")] = none()
+    depends_on_rm: Annotated[Texts, many("SERVICE", "Remove a dependency.")] = none()
 
 
 @dataclass(frozen=True, slots=True)
 class UpdateFlags(ChangeFlags, WaitFlags):
-    """How a service is updated."""
+    """Flags of `service update`."""
 
     force: Annotated[
-        bool, typer.Option("--force", help="Replace every task, even if nothing changed.")
+        bool, typer.Option("--force", help="Replace every task even if nothing has changed.")
     ] = False
     rollback: Annotated[
-        bool, typer.Option("--rollback", help="Return to what it was before the last update.")
+        bool, typer.Option("--rollback", help="Roll back to the previous spec.")
     ] = False
-    reason: Annotated[str, typer.Option(help="Remembered in its history.")] = ""
+    reason: Annotated[str, typer.Option(help="Reason to record in the service's history.")] = ""

@@ -1,7 +1,4 @@
-"""What the flags of an update make of a spec that is there.
-
-What the flags of services and cron jobs make of a spec.
-"""
+"""Applies service and cron job flags to a new or existing service spec."""
 
 from __future__ import annotations
 
@@ -73,7 +70,7 @@ ORDERS = {"stop-first": UPDATE_ORDER_STOP_FIRST, "start-first": UPDATE_ORDER_STA
 
 
 def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
-    """Change `spec` as the flags say. Raises typer.BadParameter."""
+    """Apply the flags to `spec`. Raises typer.BadParameter."""
     if not spec.task.containers:
         spec.task.containers.add(name="main")
     spec.labels.update(pairs(flags.label))
@@ -112,13 +109,14 @@ def _apply_number(spec: ServiceSpec, flags: SpecFlags) -> None:
     if flags.replicas is not None:
         if mode not in SCALED:
             raise typer.BadParameter(
-                "--replicas is for replicated services, stateful ones and jobs"
+                "--replicas applies only to replicated services, stateful services and "
+                "replicated jobs"
             )
         resize(spec, flags.replicas)
     _apply_stateful(spec, flags)
     if flags.max_concurrent is not None:
         if mode != "replicated_job":
-            raise typer.BadParameter("--max-concurrent is for replicated jobs")
+            raise typer.BadParameter("--max-concurrent applies only to replicated jobs")
         spec.replicated_job.parallelism = flags.max_concurrent
 
 
@@ -127,7 +125,9 @@ def _apply_stateful(spec: ServiceSpec, flags: SpecFlags) -> None:
     if all(value is None for value in given):
         return
     if spec.WhichOneof("mode") != "stateful":
-        raise typer.BadParameter("--parallel, --partition and --first-ordinal need --mode stateful")
+        raise typer.BadParameter(
+            "--parallel, --partition and --first-ordinal require --mode stateful"
+        )
     if flags.parallel is not None:
         spec.stateful.parallel = flags.parallel
     if flags.partition is not None:
@@ -179,7 +179,7 @@ def _apply_resources(spec: ServiceSpec, flags: SpecFlags) -> None:
 
 
 def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
-    """Change the limits of memory and swap: an engine knows that of both together."""
+    """Apply the memory and swap limits. The engine's swap limit is the sum of the two."""
     limits, host = spec.task.limits, spec.task.containers[0].host
     swap_bytes = host.swap_bytes - limits.memory_bytes if host.swap_bytes > 0 else None
     if flags.limit_memory:
@@ -189,7 +189,7 @@ def _apply_memory(spec: ServiceSpec, flags: SpecFlags) -> None:
     elif flags.memory_swap:
         swap_bytes = size_bytes(flags.memory_swap)
         if not limits.memory_bytes:
-            raise typer.BadParameter("--memory-swap needs --limit-memory")
+            raise typer.BadParameter("--memory-swap requires --limit-memory")
     if swap_bytes is not None:
         host.swap_bytes = limits.memory_bytes + swap_bytes
     if flags.memory_swappiness is not None:
@@ -236,7 +236,7 @@ def _apply_update(spec: ServiceSpec, flags: SpecFlags) -> None:
 
 
 def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
-    """Apply the flags that updates and rollbacks both have."""
+    """Apply the flags that updates and rollbacks have in common; `which` is their prefix."""
 
     def given(name: str) -> Any:
         return getattr(flags, f"{which}_{name}")
@@ -244,7 +244,7 @@ def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
     if order := given("order"):
         update.order = one_of(ORDERS, order, f"--{which}-order")
         if update.max_unavailable.ratio == 1 and not update.HasField("max_surge"):
-            _set_parallelism(update, 0)  # that is how all at once is said for the other order
+            _set_parallelism(update, 0)  # "all at once" is encoded differently for each order
     if given("parallelism") is not None:
         _set_parallelism(update, given("parallelism"))
     if delay := given("delay"):
@@ -258,7 +258,7 @@ def _apply_batches(update: UpdateConfig, flags: SpecFlags, which: str) -> None:
 
 
 def _set_parallelism(update: UpdateConfig, count: int) -> None:
-    """Go by batches again, or, with 0, by none."""
+    """Update in batches of `count` tasks, or all at once if it is 0."""
     update.ClearField("max_surge")
     update.ClearField("max_unavailable")
     if count:
@@ -268,7 +268,7 @@ def _set_parallelism(update: UpdateConfig, count: int) -> None:
 
 
 def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
-    """Change `spec` as the flags say. Raises typer.BadParameter."""
+    """Apply the removal flags, then all others, to `spec`. Raises typer.BadParameter."""
     _remove(spec, flags)
     apply_flags(spec, flags)
     container = spec.task.containers[0]
@@ -278,7 +278,7 @@ def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
 
 
 def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
-    """Take away what is named; what is not there need not be."""
+    """Apply the --*-rm flags. Entries that do not exist are ignored."""
     _forget(spec.labels, flags.label_rm)
     closed = [(port.target, port.protocol) for text in flags.publish_rm for port in ports(text)]
     drop(spec.endpoint.ports, closed, lambda port: (port.target, port.protocol))

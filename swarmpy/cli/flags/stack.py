@@ -1,4 +1,4 @@
-"""What commands about stacks take: a name, and the files of a manifest."""
+"""Arguments and flags of the stack commands, and loading of their Compose files."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ USUAL_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-com
 
 StackArgument = Annotated[str, typer.Argument(metavar="STACK")]
 NameArgument = Annotated[
-    str | None, typer.Argument(metavar="[NAME]", help="Default: the manifest's own.")
+    str | None,
+    typer.Argument(metavar="[NAME]", help="Stack name. Default: the name in the Compose file."),
 ]
 FilesOption = Annotated[
     list[Path] | None,
@@ -25,20 +26,26 @@ FilesOption = Annotated[
         "--compose-file",
         "-c",
         metavar="FILE",
-        help="Later ones override; - is stdin. Default: ./compose.yaml.",
+        help="Path to a Compose file, or - for stdin. Can be repeated; later files "
+        "override earlier ones. Default: ./compose.yaml.",
     ),
 ]
 ProfilesOption = Annotated[
     list[str] | None,
-    typer.Option("--profile", metavar="NAME", help="Its services, too; '*' is all of them."),
+    typer.Option(
+        "--profile",
+        metavar="NAME",
+        help="Enable the services of a profile; '*' enables all. Can be repeated.",
+    ),
 ]
 ReasonOption = Annotated[
-    str, typer.Option(help="Remembered in the history of the stack and of what changes.")
+    str,
+    typer.Option(help="Reason to record in the history of the stack and of each changed service."),
 ]
 
 
 def _labels_of_services() -> list[dict[str, str]]:
-    """Return the labels of each service of the swarm, and of its containers; none without one."""
+    """Return the merged service and container labels in the swarm; [] if it is unreachable."""
     try:
         with SyncClient.connect() as client:
             services = client.services().services
@@ -52,7 +59,7 @@ def _labels_of_services() -> list[dict[str, str]]:
 
 
 def load(files: list[Path] | None, name: str | None, profiles: list[str] | None) -> LoadedStack:
-    """Return what a manifest asks for; print what it warns of."""
+    """Load the Compose files and print their warnings."""
     paths = files or [path for path in map(Path, USUAL_FILES) if path.is_file()][:1]
     loaded = load_stack(
         paths,

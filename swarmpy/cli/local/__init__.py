@@ -1,0 +1,1 @@
+"""Commands that act on the local host: its daemon, state directory and keys."""

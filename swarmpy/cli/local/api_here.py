@@ -1,4 +1,4 @@
-"""Serves Kubernetes' API to this machine, with the rights of whoever starts it."""
+"""Serves the Kubernetes API on the loopback interface, with the calling user's permissions."""
 
 from __future__ import annotations
 
@@ -19,16 +19,21 @@ HOST = "127.0.0.1"
 
 
 def serve_here(port: int, ready: Callable[[str], None], *, below: str = "") -> None:
-    """Serve until interrupted. `ready` is told where: "127.0.0.1:8001". The API begins at "/", or
-    below a path that only those know who were told.
+    """Serve until interrupted.
+
+    `ready` is called with the listening address, such as "127.0.0.1:8001". The API is served at
+    "/", or under `path_prefix`, which can act as a secret.
 
     Raises:
-        InvalidInput: the port is taken.
+        InvalidInput: the port is in use.
     """
     try:
         listening = socket.create_server((HOST, port))
     except OSError as error:
-        raise InvalidInput(f"port {port}: {error.strerror}", remedy="--port 0") from error
+        raise InvalidInput(
+            f"cannot listen on port {port}: {error.strerror}",
+            remedy="use --port 0 to pick a free port",
+        ) from error
     with listening:
         asyncio.run(_serve(listening, ready, below))
 

@@ -1,4 +1,4 @@
-"""`swarmpy backup`: the whole swarm in one encrypted file."""
+"""`swarmpy backup`: writes the swarm's state to one encrypted file."""
 
 from __future__ import annotations
 
@@ -30,24 +30,27 @@ app = verb()
 
 @app.command()
 def backup(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="Must not exist yet.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="File to write; it must not exist.")],
     passphrase: Annotated[
         bool,
-        typer.Option("--passphrase", help="Encrypt under one of yours, not a new recovery key."),
+        typer.Option(
+            "--passphrase", help="Encrypt with a passphrase instead of a generated recovery key."
+        ),
     ] = False,
     state_dir: StateDirOption = None,
 ) -> None:
-    """Write everything the swarm knows to a file, encrypted.
+    """Back up the swarm to an encrypted file.
 
-    Any manager will do, while all goes on. On a manager that is locked, or does not run, it is
-    made from the files there, as far as this manager had them; its unlock key is asked for.
+    This works on any manager and does not interrupt the swarm. On a locked or stopped manager, the
+    backup is made from the local files, which may be out of date, and you are prompted for the
+    unlock key.
     """
     file = file.absolute()
     _refuse_place(file)
     content, is_live = _content(state_dir)
     rng = random.SystemRandom()
     if passphrase:
-        key = BackupKey.from_passphrase(ask_new_passphrase("passphrase of the backup"), rng)
+        key = BackupKey.from_passphrase(ask_new_passphrase("backup passphrase"), rng)
     else:
         key = BackupKey.create(rng)
     cluster_id = _cluster_id(content)
@@ -56,24 +59,24 @@ def backup(
         LocalDisk().replace(file, data)
     except OSError as error:
         file.with_name(file.name + ".new").unlink(missing_ok=True)
-        raise InvalidInput(f"{file}: {error.strerror}", remedy="give another place") from error
-    how = "" if is_live else ", from the files of this manager"
-    render.say(f"✔ swarm {cluster_id} is in {file} ({len(data)} bytes{how})")
+        raise InvalidInput(f"{file}: {error.strerror}", remedy="choose another path") from error
+    how = "" if is_live else ", from this manager's local files"
+    render.say(f"✔ backed up swarm {cluster_id} to {file} ({len(data)} bytes{how})")
     if not passphrase:
-        render.say("\nswarmpy restore asks for this recovery key; it is not shown again:\n")
+        render.say("\nswarmpy restore requires this recovery key. It is shown only once:\n")
         render.say(f"    {RECOVERY_KEY.shown(key.key)}")
 
 
 def _refuse_place(file: Path) -> None:
-    for one in (file, file.with_name(file.name + ".new")):  # the file while it is written
+    for one in (file, file.with_name(file.name + ".new")):  # the temporary file
         if one.exists():
-            raise AlreadyExists(f"{one} exists already", remedy="give another name, or remove it")
+            raise AlreadyExists(f"{one} already exists", remedy="choose another name, or remove it")
     if not file.parent.is_dir():
-        raise InvalidInput(f"{file.parent} is no directory", remedy="give another place")
+        raise InvalidInput(f"{file.parent} is not a directory", remedy="choose another path")
 
 
 def _content(state_dir: Path | None) -> tuple[BackupContent, bool]:
-    """Return the swarm's state, and whether a manager that runs gave it."""
+    """Return the swarm's state, and whether it came from a running manager."""
     address = None
     if state_dir is not None:
         address = f"unix://{load(state_dir.absolute(), LocalDisk()).socket_path}"
@@ -92,7 +95,7 @@ def _content(state_dir: Path | None) -> tuple[BackupContent, bool]:
 
 
 def _from_files(place: Path) -> BackupContent:
-    from swarmpy.daemon.keys.at_rest import open_manager  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon.keys.at_rest import open_manager  # noqa: PLC0415  # keeps --help fast
 
     return open_manager(load(place, LocalDisk()), ask_for).backup()
 

@@ -1,4 +1,4 @@
-"""`swarmpy dev`: a whole swarm on this machine."""
+"""`swarmpy dev`: runs a multi-node development swarm on this host."""
 
 from __future__ import annotations
 
@@ -15,21 +15,26 @@ app = verb()
 
 @app.command()
 def dev(
-    managers: Annotated[int, typer.Option(help="1, 3, 5 or 7.")] = 3,
-    workers: Annotated[int, typer.Option()] = 2,
+    managers: Annotated[int, typer.Option(help="Number of managers: 1, 3, 5 or 7.")] = 3,
+    workers: Annotated[int, typer.Option(help="Number of workers.")] = 2,
     runtime: Annotated[
-        str, typer.Option(metavar="docker|process|auto", help="auto: docker where it answers.")
+        str,
+        typer.Option(
+            metavar="docker|process|auto",
+            help="Container runtime; auto uses docker if it is available.",
+        ),
     ] = "auto",
     state_dir: Annotated[
-        Path | None, typer.Option(help="Keep the state there, instead of nowhere.")
+        Path | None,
+        typer.Option(help="Directory in which to keep the state. Default: the state is discarded."),
     ] = None,
-    deploy: Annotated[Path | None, typer.Option(help="A manifest to deploy at once.")] = None,
+    deploy: Annotated[Path | None, typer.Option(help="Manifest to deploy at startup.")] = None,
     once: Annotated[
-        bool, typer.Option("--once", help="End once what was deployed answers.")
+        bool, typer.Option("--once", help="Exit as soon as the deployed services respond.")
     ] = False,
 ) -> None:
-    """Run a whole swarm on this machine until Ctrl-C; nothing of it stays."""
-    from swarmpy.daemon import dev as dev_swarm  # noqa: PLC0415  --help needs no engines
+    """Run a temporary development swarm on this host until Ctrl-C."""
+    from swarmpy.daemon import dev as dev_swarm  # noqa: PLC0415  # keeps --help fast
 
     wanted = dev_swarm.DevSwarm(
         managers=managers,

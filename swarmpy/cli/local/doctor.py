@@ -1,4 +1,4 @@
-"""`swarmpy doctor`: what is wrong with this machine, and how to mend it."""
+"""`swarmpy doctor`: checks this host for problems and suggests fixes."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ app = verb()
 
 @app.command()
 def doctor(output: FormatOption = Format.TABLE, state_dir: StateDirOption = None) -> None:
-    """Check this machine. Exit code 1 when something must be mended."""
-    from swarmpy.daemon.diagnostics import doctor as checks  # noqa: PLC0415  --help needs no engines
+    """Check this host for problems and suggest fixes.
+
+    Exit codes: 0 all checks passed, 1 a check failed.
+    """
+    from swarmpy.daemon.diagnostics import doctor as checks  # noqa: PLC0415  keeps --help fast
 
     findings = checks.check(settings_of(state_dir))
     if output is Format.TABLE:

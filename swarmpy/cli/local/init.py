@@ -1,7 +1,4 @@
-"""`swarmpy init`: a swarm of one.
-
-`swarmpy init --force-new-cluster`: one manager goes on when most are lost for good.
-"""
+"""`swarmpy init`: creates a swarm, or recovers one from quorum loss with --force-new-cluster."""
 
 from __future__ import annotations
 
@@ -26,33 +23,36 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 
 
 def go_on_alone(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
-    """Make the manager in `settings.state_dir` the only one, and start it. A daemon that runs and
-    is locked is stopped first; any other one is left alone. A non-empty `advertise_address`
-    replaces the stored one.
+    """Make the manager in `settings.state_dir` the only manager, and start it.
+
+    A running daemon is stopped first if it is locked, and is left untouched otherwise. A non-empty
+    `advertise_address` replaces the stored one.
 
     Raises:
-        WrongState: its daemon runs, or it is no manager.
-        PermissionDenied, InvalidInput: the key that was given is another one.
+        WrongState: the daemon is running and unlocked, or the node is not a manager.
+        PermissionDenied, InvalidInput: the key is wrong.
     """
     from swarmpy.daemon import bootstrap, recovery, rescue  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.addresses import AddressChange  # noqa: PLC0415
     from swarmpy.daemon.claim import claimed  # noqa: PLC0415
-    from swarmpy.daemon.keys import at_rest
+    from swarmpy.daemon.keys import at_rest  # noqa: PLC0415
 
     settings = bootstrap.settings_here(settings)
     changed = AddressChange(advertise_address).applied_to(settings)
     is_locked = _is_locked(settings)
     if not is_locked:
         with claimed(settings.state_dir):
-            pass  # it says so where the daemon runs, before anything is asked
+            pass  # raises if the daemon is running, before any prompt
     manager = at_rest.open_manager(settings, ask_for)
-    manager.read()  # what would fail shall fail before the daemon is stopped
+    manager.read()  # fail before the daemon is stopped, not after
     if is_locked:
         bootstrap.stop(settings)
     lost = rescue.go_on_alone(manager)
-    render.say(f"✔ this manager is the only one now; given up: {', '.join(lost) or 'nobody'}")
+    render.say(
+        f"✔ this node is now the only manager; removed managers: {', '.join(lost) or 'none'}"
+    )
     if lost:
-        render.say("Should one of them come back: swarmpy leave --force on it, then join anew.")
+        render.say("If one of them returns, run swarmpy leave --force on it, then join it again.")
     if changed != settings:
         recovery.reconfigure(settings, changed, [])
     if foreground:
@@ -70,7 +70,7 @@ def _is_locked(settings: Settings) -> bool:
 
 
 def _unlock(local: LocalClient, unlock_key: str) -> None:
-    """Open the manager with the keys that are known already, or that people are asked for."""
+    """Unlock the manager with the known unlock key, and prompt for any other key."""
     kind = local.lock()
     while kind != LOCK_KIND_NONE:
         local.unlock(unlock_key if kind == LOCK_KIND_UNLOCK_KEY else ask_for(kind))
@@ -82,17 +82,18 @@ app = verb()
 
 @dataclass(frozen=True, slots=True)
 class InitFlags(NodeFlags, ClusterFlags):
-    """The first node, and its swarm."""
+    """Flags of `init`: settings of the first node and of the swarm."""
 
     autolock: Annotated[
         bool,
-        typer.Option("--autolock", help="Managers that start again wait for swarmpy unlock."),
+        typer.Option("--autolock", help="Require swarmpy unlock after a manager restarts."),
     ] = False
     force_new_cluster: Annotated[
         bool,
         typer.Option(
             "--force-new-cluster",
-            help="On a manager that is left when most are lost for good: go on without them.",
+            help="Recover from the permanent loss of quorum: make this manager the only "
+            "one, keeping its current state.",
         ),
     ] = False
 
@@ -100,8 +101,8 @@ class InitFlags(NodeFlags, ClusterFlags):
 @app.command()
 @with_flags
 def init(flags: InitFlags) -> None:
-    """Start a swarm on this machine: it becomes the first manager."""
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  --help needs no engines
+    """Initialize a swarm with this host as its first manager."""
+    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
@@ -116,12 +117,15 @@ def init(flags: InitFlags) -> None:
         become_node(prepared)
         return
     start_node(prepared, wish)
-    render.say(f"✔ this machine is the first manager of a new swarm ({settings.raft_address})")
+    render.say(f"✔ swarm initialized: this node is its first manager ({settings.raft_address})")
     with SyncClient.connect(f"unix://{settings.socket_path}") as client:
         if flags.autolock:
             unlock_key.show(client.unlock_key())
         token = client.create_token(NODE_ROLE_WORKER)
     address = next(iter(token.join_addresses), settings.raft_address)
-    render.say("\nOn another machine, within the hour, add one worker:\n")
+    render.say("\nTo add one worker, run this command on another host within an hour:\n")
     render.say(f"    swarmpy join {address} --token {token.secret}\n")
-    render.say("More: swarmpy token create --role manager|worker; then: swarmpy stack deploy")
+    render.say(
+        "Add more nodes with swarmpy token create --role manager|worker, then run "
+        "swarmpy stack deploy."
+    )

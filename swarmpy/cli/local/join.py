@@ -1,4 +1,4 @@
-"""`swarmpy join`: one machine more."""
+"""`swarmpy join`: adds this host to a swarm."""
 
 from __future__ import annotations
 
@@ -19,13 +19,15 @@ app = verb()
 @with_flags
 def join(
     address: Annotated[
-        str, typer.Argument(metavar="HOST[:PORT]", help="Cluster port of any manager.")
+        str, typer.Argument(metavar="HOST[:PORT]", help="Address and cluster port of any manager.")
     ],
-    token: Annotated[str, typer.Option(help="From swarmpy token create.", envvar="SWARMPY_TOKEN")],
+    token: Annotated[
+        str, typer.Option(help="Join token, from swarmpy token create.", envvar="SWARMPY_TOKEN")
+    ],
     flags: NodeFlags,
 ) -> None:
-    """Add this machine to a swarm, as the token's role says."""
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  --help needs no engines
+    """Join a swarm as a worker or manager, depending on the token."""
+    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
@@ -37,4 +39,4 @@ def join(
         become_node(prepared)
         return
     start_node(prepared, wish)
-    render.say(f"✔ this machine has joined the swarm at {address}")
+    render.say(f"✔ this node has joined the swarm at {address}")

@@ -1,4 +1,4 @@
-"""`swarmpy leave`: one machine less."""
+"""`swarmpy leave`: removes this host from its swarm."""
 
 from __future__ import annotations
 
@@ -20,22 +20,25 @@ app = verb()
 @app.command()
 def leave(
     force: Annotated[
-        bool, typer.Option("--force", "-f", help="Also when this node is a manager.")
+        bool, typer.Option("--force", "-f", help="Leave even if this node is a manager.")
     ] = False,
     state_dir: StateDirOption = None,
 ) -> None:
-    """Stop this machine's tasks and its daemon, and forget the swarm."""
-    from swarmpy.daemon import bootstrap  # noqa: PLC0415  --help needs no engines
+    """Leave the swarm.
+
+    Stops this node's tasks and daemon, and deletes its swarm state.
+    """
+    from swarmpy.daemon import bootstrap  # noqa: PLC0415  # keeps --help fast
 
     settings = settings_of(state_dir)
     if not force and _is_manager(settings):
         raise WrongState(
-            "this node is a manager: without it fewer managers must agree, and a swarm's last "
-            "manager takes the swarm with it",
-            remedy="swarmpy node demote it first, from another manager; or leave --force",
+            "this node is a manager: leaving can cost the swarm its quorum, and the "
+            "swarm's state is lost when the last manager leaves",
+            remedy="run swarmpy node demote on another manager first, or use swarmpy leave --force",
         )
     bootstrap.leave(settings)
-    render.say("✔ this machine is in no swarm any more")
+    render.say("✔ this node has left the swarm")
 
 
 def _is_manager(settings: Settings) -> bool:

@@ -18,7 +18,7 @@ DEFAULT_TIMEOUT_S = 30.0
 QUIET_S = 3.0
 """An ordinary start passes through several conditions; they are printed only after this long."""
 NEXT_STEP = frozenset({Reason.LOCKED, Reason.NO_LEADER, Reason.MANAGER_UNREACHABLE})
-"""What a boot script resolves with its next commands: unlocking, or starting the other nodes."""
+"""Conditions that a boot script resolves next, by unlocking or by starting other nodes."""
 
 
 def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool = False) -> None:
@@ -40,11 +40,13 @@ def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool
         status = wait_until_ready(settings, wait_s, _Progress())
     if status is None:
         _raise_for_operator(list(address_conditions(settings)))
-        render.say("the daemon runs already, in an older version that does not report readiness")
+        render.say(
+            "the daemon is already running, in an older version that does not report readiness"
+        )
     elif status.ready:
         render.say("✔ the node is ready")
     elif timeout_s is None and _is_next_step(status.conditions):
-        render.say("the daemon runs, but the node is not ready yet:")
+        render.say("the daemon is running, but the node is not ready yet:")
         for one in status.conditions:
             render.say(f"  {one.message}" + (f"\n  → {one.remedy}" if one.remedy else ""))
     else:

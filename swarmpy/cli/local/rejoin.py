@@ -18,23 +18,24 @@ app = verb()
 @app.command()
 def rejoin(
     address: Annotated[
-        str, typer.Argument(metavar="HOST[:PORT]", help="Cluster port of any manager.")
+        str, typer.Argument(metavar="HOST[:PORT]", help="Address and cluster port of any manager.")
     ],
     token: Annotated[
         str,
         typer.Option(
-            help="From swarmpy token create --node; not needed within the grace period.",
+            help="Token from swarmpy token create --node. Not needed within the grace period.",
             envvar="SWARMPY_TOKEN",
         ),
     ] = "",
     state_dir: StateDirOption = None,
     timeout: ReadyTimeoutOption = None,
 ) -> None:
-    """Restore this machine's node after its certificate has expired.
+    """Restore the local node after its certificate has expired.
 
-    The node keeps its id, role and volumes. It is started and awaited as by swarmpy start.
+    The node keeps its ID, role and volumes. The command then starts the node and waits for it, like
+    swarmpy start.
     """
-    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  --help needs no engines
+    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415
 
     settings = bootstrap.settings_here(settings_of(state_dir))

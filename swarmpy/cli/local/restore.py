@@ -1,4 +1,4 @@
-"""`swarmpy restore`: a swarm again, out of a backup."""
+"""`swarmpy restore`: restores a swarm from a backup."""
 
 from __future__ import annotations
 
@@ -21,22 +21,24 @@ app = verb()
 @app.command()
 @with_flags
 def restore(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="From swarmpy backup.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Backup file, from swarmpy backup.")],
     flags: NodeFlags,
 ) -> None:
-    """Make this machine the only manager of the swarm in a backup.
+    """Restore a swarm from a backup, with this host as its only manager.
 
-    Its recovery key or passphrase is asked for. The managers of the time of the backup are
-    forgotten and have to join anew; workers come back by themselves if they find this manager at
-    an address they know. End what is left of the old managers first. Pinned and slot volumes are
-    reattached when the machines that hold them have joined.
+    Stop any remaining old managers first. You are prompted for the backup's recovery key or
+    passphrase.
+
+    The managers in the backup are removed and must join again. Workers reconnect automatically if
+    this manager is at an address that they know. Pinned and slot volumes are reattached when the
+    hosts that hold them have joined.
     """
-    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  --help needs no engines
+    from swarmpy.cli.local.start import become_node, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.rescue import prepare_restored  # noqa: PLC0415
 
     settings = flags.settings()
     closed = ClosedBackup(str(file), _read(file))
-    what = "passphrase of the backup" if closed.wants_passphrase else "recovery key of the backup"
+    what = "backup passphrase" if closed.wants_passphrase else "backup recovery key"
     content = closed.open(ask(what))
     wish = flags.key_wish()
     prepared = prepare_restored(settings, content, wish)
@@ -44,8 +46,8 @@ def restore(
         become_node(prepared)
         return
     start_node(prepared, wish)
-    render.say(f"✔ this machine is the only manager of swarm {closed.header.cluster_id}")
-    render.say("Add others: swarmpy token create --role manager")
+    render.say(f"✔ this node is the only manager of swarm {closed.header.cluster_id}")
+    render.say("To add more managers: swarmpy token create --role manager")
 
 
 def _read(file: Path) -> bytes:

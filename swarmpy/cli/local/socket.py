@@ -1,7 +1,4 @@
-"""Where the daemon of this very machine listens.
-
-Which of the nodes is the one that the commands speak with.
-"""
+"""Locates the local node: its ID, daemon socket and state directory."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 
 
 def node_id_here() -> str:
-    """Return the id of this machine's node; "" when the commands speak with another machine."""
+    """Return the local node's ID; "" if there is none or the CLI targets a remote host."""
     where = resolve(None)
     if not isinstance(where, LocalSocket):
         return ""
@@ -31,25 +28,26 @@ def _node_id(directory: Path) -> str:
 
 
 def socket_here(state_dir: Path | None) -> Path:
-    """Return the socket of the node in `state_dir`; without one, what SWARMPY_HOST names.
+    """Return the socket of the node in `state_dir`, or else the one from SWARMPY_HOST.
 
     Raises:
-        InvalidInput: SWARMPY_HOST names another machine.
-        WrongState: no node lives in `state_dir`.
+        InvalidInput: SWARMPY_HOST points to a remote host.
+        WrongState: `state_dir` contains no node.
     """
     if state_dir is not None:
         return load(state_dir.absolute(), LocalDisk()).socket_path
     where = resolve(None)
     if not isinstance(where, LocalSocket):
         raise InvalidInput(
-            "this can be done only on the node's own machine, and SWARMPY_HOST names another",
-            remedy="run it there, or unset SWARMPY_HOST",
+            "this command must run on the node's own host, but SWARMPY_HOST points to "
+            "a remote host",
+            remedy="run it on that host, or unset SWARMPY_HOST",
         )
     return where.path
 
 
 def state_dir_here(state_dir: Path | None, default: Path) -> Path:
-    """Return where the node of this machine lives: beside its socket, unless that is said."""
+    """Return `state_dir` if given, else the socket's directory if it has a node, else `default`."""
     if state_dir is not None:
         return state_dir.absolute()
     beside = socket_here(None).parent

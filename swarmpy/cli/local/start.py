@@ -1,6 +1,6 @@
-"""`swarmpy start`: starts this machine's node, optionally at a new address.
+"""`swarmpy start`: starts the local node, optionally at a new address.
 
-Starts a prepared node's daemon and sees to it that it is open.
+`init`, `join` and `restore` also use this module to start the node that they have prepared.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE
 
 
 def become_node(prepared: bootstrap.Prepared) -> None:
-    """Turn this process into the daemon."""
+    """Run the daemon in this process."""
     _say_what_to_keep(prepared)
     bootstrap.run_foreground(prepared.settings)
 
 
 def start_node(prepared: bootstrap.Prepared, wish: KeyWish) -> None:
-    """Return once the daemon answers and is open."""
+    """Start the daemon in the background, and return once it responds and is unlocked."""
     _say_what_to_keep(prepared)
     bootstrap.start(prepared.settings)
     if wish.passphrase:
@@ -43,18 +43,18 @@ def start_node(prepared: bootstrap.Prepared, wish: KeyWish) -> None:
 
 
 def _say_where_it_answers(socket_path: Path) -> None:
-    """Other commands ask the usual socket, unless they are told."""
+    """Print how to set SWARMPY_HOST if other commands would not find this socket."""
     usual = default_socket(os.environ, root=os.geteuid() == 0)
     address = f"{UNIX}{socket_path}"
     if address != os.environ.get("SWARMPY_HOST", f"{UNIX}{usual}"):
-        render.say(f"For other commands to find this node: export SWARMPY_HOST={address}")
+        render.say(f"To use this node with other commands: export SWARMPY_HOST={address}")
 
 
 def _say_what_to_keep(prepared: bootstrap.Prepared) -> None:
     if prepared.key_to_keep:
         render.say(
-            "After a boot this node waits locked. Keep this key, it is not shown again; "
-            "swarmpy unlock asks for it:\n"
+            "This node is locked after each reboot, and swarmpy unlock requires the "
+            "key below. Store it safely; it is shown only once:\n"
         )
         render.say(f"    {prepared.key_to_keep}\n")
 
@@ -64,19 +64,21 @@ app = verb()
 
 @dataclass(frozen=True, slots=True)
 class StartFlags:
-    """Addresses that are left out stay as they are."""
+    """Flags of `start`. Omitted addresses stay unchanged."""
 
     foreground: Annotated[
         bool,
-        typer.Option("--foreground", help="Become the node, for an init system that keeps it up."),
+        typer.Option(
+            "--foreground", help="Run the node in the foreground, for example under an init system."
+        ),
     ] = False
     state_dir: StateDirOption = None
     timeout: ReadyTimeoutOption = None
     advertise_addr: Annotated[
         str,
         typer.Option(
-            help="New address that other nodes reach this one by. The listen, data and published "
-            "addresses change with it if they were equal to the old one."
+            help="New address to advertise to other nodes. The listen, data path and "
+            "published addresses also change if they were equal to the old one."
         ),
     ] = ""
     listen_addr: Annotated[str, typer.Option(help="New address to listen on.")] = ""
@@ -85,7 +87,7 @@ class StartFlags:
         typer.Option("--data-path-addr", "--data-addr", help="New address for overlay networks."),
     ] = ""
     published_addr: Annotated[
-        str, typer.Option(help="New address for published ports and HTTP.")
+        str, typer.Option(help="New address for published ports and HTTP ingress.")
     ] = ""
     manager: Annotated[
         Texts, many("HOST[:API_PORT]", "New address of a manager that this node cannot find.")
@@ -95,13 +97,16 @@ class StartFlags:
 @app.command()
 @with_flags
 def start(flags: StartFlags) -> None:
-    """Start this machine's node and wait until it is ready. With systemd it starts at every boot.
+    """Start the local node and wait until it is ready.
 
-    A new address restarts a running daemon; the node keeps its id and volumes.
-    Exit code 1: the node needs an operator. 5: it is not ready in time. Without --timeout, a node
-    that only waits for swarmpy unlock or for other managers prints that and exits with 0.
+    With systemd, the node starts at every boot. Changing an address restarts a running daemon; the
+    node keeps its ID and volumes.
+
+    Exit codes: 1 the node needs operator action, 5 it is not ready in time. Without --timeout, a
+    node that is only waiting for swarmpy unlock or for other managers reports that and exits with
+    0.
     """
-    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  --help needs no engines
+    from swarmpy.cli.local.readiness import start_and_wait  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
 
     if flags.foreground and flags.timeout is not None:
@@ -114,7 +119,7 @@ def start(flags: StartFlags) -> None:
 
 def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     """Store the addresses that the flags change, with the daemon stopped; return the settings."""
-    from swarmpy.daemon import recovery  # noqa: PLC0415  --help needs no engines
+    from swarmpy.daemon import recovery  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon.addresses import AddressChange, is_on_host  # noqa: PLC0415
 
     changed = AddressChange(
@@ -130,5 +135,5 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
     if new != old:
         render.say(f"the advertised address is now {new} (was {old})")
         if not is_on_host(new):
-            render.warn(f"{new} is not on this host, which is right only behind NAT")
+            render.warn(f"{new} is not an address of this host, which is correct only behind NAT")
     return changed

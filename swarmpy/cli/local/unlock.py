@@ -1,7 +1,4 @@
-"""`swarmpy unlock`: opens a node that waits for its key.
-
-What people are asked for, by the kind of lock.
-"""
+"""`swarmpy unlock`: unlocks the local node, prompting for each key that it needs."""
 
 from __future__ import annotations
 
@@ -21,14 +18,14 @@ from swarmpy.pb.local_pb2 import (
 )
 
 WANTED = {
-    LOCK_KIND_UNLOCK_KEY: "unlock key of the swarm",
-    LOCK_KIND_PASSPHRASE: "passphrase of this node",
-    LOCK_KIND_NODE_KEY: "key of this node",
+    LOCK_KIND_UNLOCK_KEY: "swarm unlock key",
+    LOCK_KIND_PASSPHRASE: "node passphrase",
+    LOCK_KIND_NODE_KEY: "node key",
 }
 
 
 def ask_for(kind: LockKind.ValueType) -> str:
-    """Return what was typed. Raises InvalidInput when it is nothing."""
+    """Prompt for the key of this lock. Raises InvalidInput if the input is empty."""
     return ask(WANTED[kind])
 
 
@@ -37,11 +34,14 @@ app = verb()
 
 @app.command()
 def unlock(state_dir: StateDirOption = None) -> None:
-    """Open this machine's locked node. The key is typed, or comes on stdin: a line for each."""
+    """Unlock the local node.
+
+    Keys are prompted for on a terminal, or read from stdin, one per line.
+    """
     local = LocalClient(socket_here(state_dir))
     kind = local.lock()
     if kind == LOCK_KIND_NONE:
-        raise WrongState("this node is not locked", remedy="swarmpy node ls shows how it is")
+        raise WrongState("this node is not locked", remedy="check its status with swarmpy node ls")
     while kind != LOCK_KIND_NONE:
         local.unlock(ask_for(kind))
         kind = local.next_lock(kind)

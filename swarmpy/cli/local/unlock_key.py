@@ -1,4 +1,4 @@
-"""`swarmpy unlock-key`: the key that opens locked managers."""
+"""`swarmpy unlock-key`: displays or rotates the key that unlocks managers."""
 
 from __future__ import annotations
 
@@ -21,13 +21,12 @@ app = verb()
 @app.command()
 def unlock_key(
     rotate: Annotated[
-        bool, typer.Option("--rotate", help="Make a new one, and new data keys beneath it.")
+        bool,
+        typer.Option("--rotate", help="Rotate the unlock key and the data keys that it protects."),
     ] = False,
-    quiet: Annotated[
-        bool, typer.Option("--quiet", "-q", help="Print only the key, for scripts.")
-    ] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only display the key.")] = False,
 ) -> None:
-    """Show the unlock key; it needs a manager that is not locked."""
+    """Display or rotate the unlock key. Requires an unlocked manager."""
     with SyncClient.connect() as client:
         if rotate:
             with new_key() as key:
@@ -47,8 +46,10 @@ TURN_ON = "turn it on: swarmpy cluster update --autolock"
 
 @contextmanager
 def new_key() -> Iterator[str]:
-    """Give a new key. It is told too when nobody knows whether the managers have taken it: they
-    may be locked with it.
+    """Yield a new unlock key.
+
+    If the update's outcome is unknown, the error includes the key, because the managers may already
+    be locked with it.
     """
     key = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.SystemRandom()))
     try:
@@ -56,14 +57,18 @@ def new_key() -> Iterator[str]:
     except (Unavailable, TimedOut) as error:
         raise type(error)(
             error.message,
-            remedy="swarmpy unlock-key shows the key as soon as a manager answers; if all of them "
-            f"are locked, and not with the one before, it is {key}",
+            remedy="run swarmpy unlock-key once a manager responds; if all managers are "
+            f"locked and the previous key does not work, the key is {key}",
         ) from error
 
 
 def show(key: str) -> None:
-    """Print a key with what it is for."""
-    render.say("\nA manager that starts again is locked. swarmpy unlock on it asks for this key:\n")
+    """Print the unlock key with instructions."""
+    render.say("\nTo unlock a manager after it restarts, run swarmpy unlock and enter this key:\n")
     render.say(f"    {key}\n")
-    render.say("Keep it outside of the swarm: without it a swarm whose managers all start again")
-    render.say("stays locked for good. swarmpy unlock-key shows it while one is not locked.")
+    render.say(
+        "Store it outside the swarm. Without it, the swarm stays locked permanently once all"
+    )
+    render.say(
+        "managers have restarted. swarmpy unlock-key shows it while any manager is unlocked."
+    )

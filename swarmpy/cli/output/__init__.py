@@ -1,0 +1,1 @@
+"""Terminal input and output: tables, JSON and YAML, progress, logs and prompts."""

@@ -1,4 +1,4 @@
-"""Shows what a change would do, or has done, to each thing and its fields."""
+"""Prints the object and field changes of a plan or deployment."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SIGNS = {"created": "+", "updated": "~", "removed": "-"}
 
 
 def show_changes(changes: Iterable[StackChange]) -> bool:
-    """Print them; return whether there is any."""
+    """Print the changes and return whether there are any."""
     found = [change for change in changes if change.action in SIGNS]
     for change in found:
         render.say(f"{SIGNS[change.action]} {change.kind} {change.name}")

@@ -1,4 +1,4 @@
-"""Prints log lines of many tasks as one story, in the order of time."""
+"""Prints the logs of many tasks, merged in time order."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
 
 SORTED_LINES = 100_000
-"""So many lines are held to be sorted; what comes later is sorted among itself."""
+"""Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
 
 ALL = -1
-"""Number of lines that is all of them."""
+"""The --tail value that selects all lines."""
 
 
 def _lines(text: str) -> int:
@@ -30,35 +30,47 @@ def _lines(text: str) -> int:
 
 @dataclass(frozen=True, slots=True)
 class LogFlags:
-    """Which lines, and what stands before them."""
+    """Flags of the `logs` commands."""
 
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with new lines.")] = False
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Follow log output.")] = False
     tail: Annotated[
         int,
-        typer.Option("--tail", "-n", parser=_lines, metavar="N|all", help="Lines from the end."),
+        typer.Option(
+            "--tail",
+            "-n",
+            parser=_lines,
+            metavar="N|all",
+            help="Number of lines to show from the end of the logs.",
+        ),
     ] = "all"  # type: ignore[assignment]  # typer parses defaults as well
     since: Annotated[
         str,
-        typer.Option(metavar="DURATION|TIME", help="Not older than this: 10m, 2026-12-01T22:00Z."),
+        typer.Option(
+            metavar="DURATION|TIME",
+            help="Show logs since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 10m).",
+        ),
     ] = ""
-    timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show the time.")] = False
+    timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show timestamps.")] = False
     container: Annotated[
-        str, typer.Option("--container", "-c", help="Only this container of each task.")
+        str,
+        typer.Option(
+            "--container", "-c", help="Show only the logs of this container in each task."
+        ),
     ] = ""
-    raw: Annotated[bool, typer.Option("--raw", help="Print the lines alone.")] = False
+    raw: Annotated[bool, typer.Option("--raw", help="Print log lines without a prefix.")] = False
     no_resolve: Annotated[
-        bool, typer.Option("--no-resolve", help="Show ids of tasks and nodes, not names.")
+        bool, typer.Option("--no-resolve", help="Do not map task and node IDs to names.")
     ] = False
     no_trunc: Annotated[bool, typer.Option("--no-trunc", hidden=True)] = False
-    """Asked for by habit: nothing is cut."""
+    """Accepted for Docker compatibility: output is never truncated."""
     no_task_ids: Annotated[bool, typer.Option("--no-task-ids", hidden=True)] = False
-    """Likewise: a task has its name there."""
+    """Accepted for Docker compatibility: the prefix shows the task's name, not its ID."""
     details: Annotated[bool, typer.Option("--details", hidden=True)] = False
-    """Likewise: nodes keep none beside a line."""
+    """Accepted for Docker compatibility: nodes store no extra details with log lines."""
 
 
 def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFlags) -> None:
-    """Print the lines of `ref`, whose tasks are `tasks`; warnings go to stderr."""
+    """Print the logs of `ref`, whose tasks are `tasks`. Warnings go to stderr."""
     since_ms = time.past_ms(flags.since) if flags.since else 0
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}

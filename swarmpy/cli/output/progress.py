@@ -1,4 +1,4 @@
-"""Shows how a service or stack comes to be as asked, and ends with it, or with why not."""
+"""Shows the progress of a service or stack until it converges or fails."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import TaskState
 
 ROWS_SHOWN = 20
-"""Tasks on a terminal; those that do not run come first."""
+"""Maximum number of task rows on a terminal. Tasks that are not running come first."""
 
 
 def wait(client: SyncClient, asked: Asked, flags: WaitFlags) -> None:
-    """Wait for `asked` unless the flags say not to. Raises what `Client.wait` raises."""
+    """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does."""
     if flags.detach:
         return
     if flags.quiet:
@@ -32,17 +32,17 @@ def wait(client: SyncClient, asked: Asked, flags: WaitFlags) -> None:
 
 
 def _warn_of_closed_ports(client: SyncClient, progress: Progress) -> None:
-    """Say which published ports something else holds: the tasks run all the same."""
+    """Warn about published ports that a node cannot listen on; the tasks run regardless."""
     nodes = client.nodes().nodes
     if not any(node.status.closed_ports for node in nodes):
         return
     for service in progress.services:
         for words in closed_ports(client.service(service.service_id), nodes):
-            render.warn(f"{words}; stop what holds it there, or publish another port")
+            render.warn(f"{words}; stop the process that uses the port, or publish another port")
 
 
 def _print_lines(snapshots: Iterator[Progress]) -> Progress:
-    """Print a line whenever there is news of a service."""
+    """Print a line whenever the status of a service changes."""
     told: dict[str, tuple[object, ...]] = {}
     last = Progress(())
     for last in snapshots:
@@ -55,10 +55,10 @@ def _print_lines(snapshots: Iterator[Progress]) -> Progress:
 
 
 def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
-    """Keep a row for each task on the terminal until it is done."""
+    """Show a live table with one row per task until the wait ends."""
     hostnames = {node.id: node.description.hostname for node in client.nodes().nodes}
     last = Progress(())
-    with render.live_table(["TASK", "STATE", "NODE", "WHY"]) as update:
+    with render.live_table(["TASK", "STATE", "NODE", "MESSAGE"]) as update:
         for last in snapshots:
             rows = [
                 (task.name, _state(task.state), hostnames.get(task.node_id, ""), task.reason)
@@ -72,14 +72,14 @@ def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
 
 
 def _news(service: ServiceProgress) -> tuple[object, ...]:
-    """Return what is worth a line: not that a task begins anew which fails as it did before."""
+    """Return the status to compare. It stays equal while a task repeats the same failure."""
     missing = _missing(service)
     why = missing.reason.removeprefix(BEFORE) if missing is not None else ""
     return (_standing(service), service.blocked, why)
 
 
 def _missing(service: ServiceProgress) -> TaskProgress | None:
-    """Return the first task that does not serve, and says why."""
+    """Return the first task that has not converged and has a reason for it."""
     return next((task for task in service.tasks if not task.served and task.reason), None)
 
 

@@ -1,4 +1,4 @@
-"""All that SwarmPy prints in colour: tables, live progress, errors. The only importer of rich."""
+"""Renders tables, live progress, warnings and errors. This is the only module that uses rich."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ R = TypeVar("R")
 M = TypeVar("M", bound=Message)
 
 PIPE_COLUMNS = 10_000
-"""Width of what is not a terminal: nothing is cut, `grep` and `awk` see it whole."""
+"""Console width when the output is not a terminal, so that `grep` and `awk` see whole lines."""
 COLOURS = {
     "running": "green",
     "ready": "green",
@@ -43,14 +43,14 @@ COLOURS = {
     "drain": "yellow",
     "pause": "yellow",
 }
-"""Of cells that are exactly this word."""
+"""Colors of the cells that consist of exactly one of these words."""
 GAP = "  "
-SENTENCES = frozenset({"WHY", "MESSAGE"})
-"""Last columns that people need to the end."""
+SENTENCES = frozenset({"MESSAGE"})
+"""Headers of last columns that must never be truncated."""
 
 
 def console(*, stderr: bool = False) -> Console:
-    """Return a console for now's stdout or stderr; NO_COLOR and pipes get no colour."""
+    """Return a console for the current stdout or stderr. NO_COLOR and pipes disable color."""
     stream = sys.stderr if stderr else sys.stdout
     return Console(
         file=stream,
@@ -63,17 +63,17 @@ def console(*, stderr: bool = False) -> Console:
 
 
 def say(text: str) -> None:
-    """Print a line for people on stdout."""
+    """Print a line on stdout."""
     console().print(text)
 
 
 def warn(text: str) -> None:
-    """Print a line for people on stderr."""
+    """Print a warning on stderr."""
     console(stderr=True).print(Text.assemble(("warning: ", "yellow"), text))
 
 
 def fail(message: str, remedy: str) -> None:
-    """Print an error as people need it: what happened, and what to do."""
+    """Print an error message and its hint on stderr."""
     to = console(stderr=True)
     for line in message.splitlines() or [""]:
         to.print(Text.assemble(("error: ", "bold red"), line))
@@ -82,7 +82,7 @@ def fail(message: str, remedy: str) -> None:
 
 
 def table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
-    """Return a borderless table; where the terminal is too narrow its widest columns are cut."""
+    """Return a borderless table. On a narrow terminal, its widest columns are truncated."""
     result = Table(box=None, pad_edge=False, padding=(0, len(GAP), 0, 0), header_style="bold")
     for header in headers:
         result.add_column(_cell(header), no_wrap=header == "ID")
@@ -96,7 +96,7 @@ def _cell(text: str) -> Text:
 
 
 def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
-    """Print a table; sentences that do not fit beside their row stand below it, whole."""
+    """Print a table. If the messages do not fit, each is printed in full below its row."""
     to = console()
     widths = text_table.lines([headers, *rows], gap=GAP)[1]
     if headers[-1] not in SENTENCES or sum(widths) + len(GAP) * len(widths) <= to.width:
@@ -114,7 +114,7 @@ def _print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
 def show(
     rows: Iterable[R], columns: Columns[R], output: Format, plainly: Callable[[R], Any]
 ) -> None:
-    """Print a list as a table, or as JSON or YAML of `plainly` of each row, or by a template."""
+    """Print rows in the `output` format. `to_plain` converts a row to JSON-compatible values."""
     if output.template:
         lines = [output.template.fill(Fields(row, columns, plainly)) for row in rows]
         if output.template.is_table:
@@ -132,7 +132,7 @@ def show(
 
 
 def show_one(row: R, columns: Columns[R], output: Format, plainly: Callable[[R], Any]) -> None:
-    """Print a row that comes after a list: one line of text, or of JSON or YAML."""
+    """Print one row that follows an earlier list, as a line of text or JSON, or as YAML."""
     if output is Format.TABLE:
         say("  ".join(column(row) for column in columns.values()))
     elif output is Format.JSON:
@@ -148,7 +148,7 @@ def listing(
     flags: ListFlags,
     plainly: Callable[[Any], Any] = plain,
 ) -> None:
-    """Print what `ls` of a noun found: with --quiet what `identify` calls each, else all of it."""
+    """Filter and print the rows of an `ls` command. With --quiet, print only `identify(row)`."""
     if flags.filter:
         rows = [row for row in rows if chosen(Fields(row, columns, plainly), flags.filter)]
     if flags.quiet:
@@ -158,13 +158,13 @@ def listing(
 
 
 def inspect(shown: Message | Mapping[str, Any], output: Format) -> None:
-    """Print one object, whole; a table of one object would say less, so it is YAML."""
+    """Print one object in full. The default is YAML, because a table would omit fields."""
     whole = plain(shown) if isinstance(shown, Message) else shown
     dump(whole, Format.YAML if output is Format.TABLE else output)
 
 
 def dump(value: Any, output: Format) -> None:
-    """Print plain values as JSON or YAML, or by a template."""
+    """Print plain values as JSON or YAML, or through a template."""
     if output.template:
         say(output.template.fill(Fields(value, {}, lambda found: found)))
     elif output is Format.JSON:
@@ -177,7 +177,7 @@ def dump(value: Any, output: Format) -> None:
 
 @contextmanager
 def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[str]], str], None]]:
-    """Yield a function that replaces the rows, and a line below, on the terminal."""
+    """Yield a function that redraws the table's rows and a footer line."""
     with Live(console=console(), auto_refresh=False, transient=True) as live:
 
         def update(rows: Sequence[Sequence[str]], below: str) -> None:
@@ -190,7 +190,7 @@ def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[s
 
 
 def is_live() -> bool:
-    """Whether somebody watches a terminal that can redraw."""
+    """Return whether stdout is a terminal that supports redrawing."""
     return console().is_terminal and not console().is_dumb_terminal
 
 
@@ -198,7 +198,7 @@ ORIGIN_COLOURS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "
 
 
 def say_line(origin: str, moment: str, data: bytes, *, stderr: bool) -> None:
-    """Print a log line behind where it comes from; each origin keeps its colour."""
+    """Print a log line prefixed with its origin. Each origin always gets the same color."""
     colour = ORIGIN_COLOURS[sum(origin.encode()) % len(ORIGIN_COLOURS)]
     line = data.decode(errors="replace")
     text = Text.assemble((f"{origin} | ", colour), (moment, "dim"), line)
@@ -206,6 +206,6 @@ def say_line(origin: str, moment: str, data: bytes, *, stderr: bool) -> None:
 
 
 def say_raw(data: bytes) -> None:
-    """Print bytes as they are, and end the line."""
+    """Write bytes to stdout unchanged, followed by a newline."""
     sys.stdout.buffer.write(data + b"\n")
     sys.stdout.flush()

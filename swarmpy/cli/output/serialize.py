@@ -1,6 +1,6 @@
-"""Turns objects into plain values for JSON and YAML: numbers stay numbers, enums are words.
+"""Converts protobuf messages to plain values for JSON and YAML, and writes readable YAML.
 
-Writes values as YAML that people read.
+Numbers stay numbers, and enum values become lowercase names.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from google.protobuf.message import Message
 from swarmpy.core.model.enums import word
 
 OTHER_BREAKS = {"\x85", "\u2028", "\u2029"}
-"""Of lines, to YAML."""
+"""Characters other than newline that YAML treats as line breaks."""
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes text of several lines, such as certificates, line by line."""
+    """Writes multi-line strings, such as certificates, as literal blocks."""
 
     def ignore_aliases(self, data: Any) -> bool:
-        """Write what is shared by several objects in each of them."""
+        """Repeat shared values instead of writing anchors and aliases."""
         return True
 
 
 def _represent(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     style = "|" if "\n" in text else None
     if OTHER_BREAKS & set(text):
-        style = '"'  # which alone writes them as they can be read
+        style = '"'  # the only style in which they survive a round trip
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 
@@ -43,9 +43,9 @@ __all__ = ["plain", "word"]
 
 
 def plain(message: Message) -> dict[str, Any]:
-    """Return every field that is set, and scalars also when they are zero.
+    """Return a message as a dict of its set fields, including scalars that are zero.
 
-    Bytes are text where they are UTF-8, else base64.
+    Bytes become text if they are valid UTF-8, and base64 otherwise.
     """
     result: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:

@@ -1,9 +1,6 @@
-"""What a row has by the name of a column or field, as filters and templates ask for it.
+"""Plain-text tables, and the column and field lookup behind --filter and --format templates.
 
-Prints tables as plain text: columns as wide as they need.
-
-Tens of thousands of rows are printed at once, so there is nothing here that is done for each cell
-but measuring and padding it.
+A table can have tens of thousands of rows, so the only work per cell is measuring and padding.
 """
 
 from __future__ import annotations
@@ -18,13 +15,13 @@ from typing import Any, Generic, TypeVar
 import typer
 
 GAP = "   "
-"""Between columns, as kubectl's users know it."""
+"""Space between columns, as in kubectl."""
 
 
 def lines(
     rows: Sequence[Sequence[str]], widths: Sequence[int] = (), *, gap: str = GAP
 ) -> tuple[list[str], list[int]]:
-    """Return the rows as lines, and how wide the columns are; at least `widths`."""
+    """Return the rows as aligned lines, and the column widths, which are at least `widths`."""
     columns = list(zip(*rows, strict=True))
     least = [*widths, *[0] * (len(columns) - len(widths))]
     found = [max(low, *map(len, column)) for low, column in zip(least, columns, strict=True)]
@@ -38,40 +35,46 @@ def say(said: Sequence[str]) -> None:
 
 
 def say_text(text: str) -> None:
-    """Print it as it is, without the end of a line."""
+    """Write text to stdout without adding a newline."""
     sys.stdout.write(text)
     sys.stdout.flush()
 
 
 R = TypeVar("R")
 Columns = Mapping[str, Callable[[R], str]]
-"""Header -> what a row shows there."""
+"""Header -> function that returns a row's cell in that column."""
 
 DOCKERS = {
     "replicas": "running",
     "currentstate": "state",
     "status": "state",
-    "error": "why",
+    "error": "message",
     "managerstatus": "role",
     "engineversion": "engine",
     "createdat": "age",
+    # Headers of earlier versions, which scripts may still use.
+    "running": "replicas",
+    "why": "message",
+    "trouble": "message",
+    "took": "duration",
+    "out": "ejected",
 }
-"""What Docker calls a column -> what it is called here, where the row has no field of that name."""
+"""Alternative column name, mostly Docker's -> header. Used if no header has the given name."""
 
 _FIELD = re.compile(r"\{\{\s*(json)?\s*\.([\w.]*)\s*\}\}")
 
 
 @dataclass(frozen=True, slots=True)
 class Fields(Generic[R]):
-    """One row."""
+    """Looks up the columns and fields of one row by name."""
 
     row: R
     columns: Columns[R]
     plainly: Callable[[R], Any]
-    """All there is of it, as JSON would say."""
+    """Converts the row to the values of its JSON output."""
 
     def value(self, name: str) -> Any:
-        """Return what a column shows, or a field such as `Spec.Labels`; None without either."""
+        """Return a column's cell or a field such as `Spec.Labels`; None if neither exists."""
         wanted = _plain_name(name)
         headers = {header.lower(): header for header in self.columns}
         if header := headers.get(wanted) or headers.get(DOCKERS.get(wanted, "")):
@@ -84,7 +87,7 @@ class Fields(Generic[R]):
         return found
 
     def has(self, key: str, value: str) -> bool:
-        """Say whether a filter lets the row through. A part of a name is enough."""
+        """Return whether the row passes one filter. `name` matches by substring."""
         if key == "label":
             name, equals, wanted = value.partition("=")
             labels = _labels(self.plainly(self.row))
@@ -92,7 +95,7 @@ class Fields(Generic[R]):
         found = self.value(key)
         if found is None:
             known = ", ".join(header.lower() for header in self.columns)
-            raise typer.BadParameter(f"--filter {key}=: the columns are {known}, and label")
+            raise typer.BadParameter(f"invalid filter key {key!r}: expected one of {known}, label")
         text = str(found).lower()
         return value.lower() in text if key == "name" else text.startswith(value.lower())
 
@@ -112,40 +115,44 @@ def _labels(found: Any) -> Mapping[str, str]:
 
 
 def chosen(row: Fields[Any], filters: Sequence[str]) -> bool:
-    """Say whether a row has one of the values that are given for each key: `KEY=VALUE`."""
+    """Return whether, for each key of the `KEY=VALUE` filters, the row matches one value."""
     wanted: dict[str, list[str]] = {}
     for text in filters:
         key, equals, value = text.partition("=")
         if not equals:
-            raise typer.BadParameter(f"--filter {text}: write name=web or label=tier=front")
+            raise typer.BadParameter(
+                f"invalid filter {text!r}: expected a value such as name=web or label=tier=front"
+            )
         wanted.setdefault(key, []).append(value)
     return all(any(row.has(key, value) for value in values) for key, values in wanted.items())
 
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A line for each row: `{{.Name}} {{json .Spec.Labels}}`. There is no more of Go's language.
+    """A --format template that yields one line per row: `{{.Name}} {{json .Spec.Labels}}`.
+
+    No other Go template syntax is supported.
 
     Source: https://docs.docker.com/engine/cli/formatting/
     """
 
     text: str
     is_table: bool
-    """It began with "table": what tabs divide is aligned, below headers."""
+    """The template starts with "table": tab-separated fields are aligned under headers."""
 
     @classmethod
     def read(cls, text: str) -> Template:
-        """Return the template. Raises typer.BadParameter."""
+        """Parse a template. Raises typer.BadParameter."""
         known = text.replace("\\t", "\t").replace("\\n", "\n").removeprefix("table ")
         if "{{" in _FIELD.sub("", known) or "{{" not in known:
             raise typer.BadParameter(
-                f"{text!r} is none of table, json, yaml, nor a template such as "
+                f"invalid format {text!r}: expected table, json, yaml or a template such as "
                 "'{{.Name}} {{.Image}}' or '{{json .}}'"
             )
         return cls(known, is_table=text.startswith("table "))
 
     def fill(self, row: Fields[Any]) -> str:
-        """Return the line of a row."""
+        """Render the template for one row."""
 
         def said(match: re.Match[str]) -> str:
             found = row.value(match[2])
@@ -156,5 +163,5 @@ class Template:
         return _FIELD.sub(said, self.text)
 
     def headers(self) -> str:
-        """Return the line above all rows."""
+        """Return the header line."""
         return _FIELD.sub(lambda match: match[2].rpartition(".")[2].upper(), self.text)

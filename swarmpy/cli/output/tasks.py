@@ -1,4 +1,4 @@
-"""Lists tasks by slot: what runs, what it replaced, and why what does not run does not."""
+"""Lists tasks by slot, with the tasks they replaced and the reason why a task is not running."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ class _Row:
     hostname: str
     node: Node
     halted: str
-    """Why it is not updated."""
+    """Why the task is not being updated."""
 
     @property
     def why(self) -> str:
-        """Why it does not run, or may not."""
+        """Why the task is not running, or why its status may be misleading."""
         task = self.task
         if is_down(self.node) and is_live(task):
-            return f"{self.hostname} is down: this is what it said last"
+            return f"{self.hostname} is down; showing the last reported state"
         if is_ready(task):
-            return f"of an older version: {self.halted}" if self.halted else ""
+            return f"outdated: {self.halted}" if self.halted else ""
         if has_failed(task):
             return why_ended(task)
         silence = self.node.status.engine_silence if is_live(task) else ""
@@ -52,16 +52,16 @@ _COLUMNS: Columns[_Row] = {
     "RESTARTS": lambda row: str(restarts_of(row.task.status.containers) or ""),
     "SINCE": lambda row: time.age(row.task.status.since_ms or row.task.updated_at_ms),
     "IMAGE": lambda row: ", ".join(one.image for one in row.task.spec.containers),
-    "WHY": lambda row: row.why,
+    "MESSAGE": lambda row: row.why,
 }
 
 
 def show_tasks(
     client: SyncClient, tasks: Iterable[Task], flags: ListFlags, *, of: Service | None = None
 ) -> None:
-    """Print tasks grouped by slot, the newest first, its predecessors indented under it.
+    """Print tasks grouped by slot, newest first, with predecessors indented.
 
-    Those of one service, `of`, also say why they are not updated.
+    If `service` is given, its outdated tasks also show why they are not being updated.
     """
     nodes = {node.id: node for node in client.nodes().nodes}
     hostnames = {node.id: node.description.hostname for node in nodes.values()}
@@ -94,6 +94,6 @@ def _newest_first(task: Task) -> tuple[bool, int, str]:
 
 
 def _ready(task: Task) -> str:
-    """Return "1/2" for a pod: how many of its containers are ready."""
+    """Return how many of a pod's containers are ready, such as "1/2"."""
     mains = [one for one in task.status.containers if not one.init]
     return f"{sum(one.ready for one in mains)}/{len(mains)}" if mains else ""

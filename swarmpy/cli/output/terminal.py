@@ -1,6 +1,6 @@
-"""Runs a command inside a task, and is that command for whoever watches this terminal.
+"""Runs a command in a task, connected to this process's stdin, stdout and stderr.
 
-Reads what somebody types, or pipes in, without a thread that would outlive the command.
+Stdin is read on the event loop, because a reader thread would outlive the command.
 """
 
 from __future__ import annotations
@@ -23,14 +23,16 @@ PIECE_BYTES = 32 * 1024
 
 
 async def typed() -> AsyncIterator[bytes]:
-    """Yield stdin until its end. Runs on the loop that iterates it."""
+    """Yield chunks of stdin until EOF. Runs on the event loop that iterates it."""
     descriptor = sys.stdin.fileno()
     while data := await _read(descriptor):
         yield data
 
 
 async def _read(descriptor: int) -> bytes:
-    """Return some bytes, b"" at the end; files, which are always ready, are read at once."""
+    """Return the next bytes, or b"" at EOF. Regular files cannot be polled and are read
+    directly.
+    """
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
     try:
@@ -46,7 +48,7 @@ async def _read(descriptor: int) -> bytes:
 
 @contextmanager
 def raw_terminal(wanted: bool) -> Iterator[None]:
-    """Hand each key on as it is typed, Ctrl-C too, within a block; only on a terminal."""
+    """Put the terminal, if any, in raw mode, so that every key is forwarded, including Ctrl-C."""
     if not (wanted and sys.stdin.isatty()):
         yield
         return
@@ -68,13 +70,13 @@ def run_inside(
     tty: bool,
     container: str,
 ) -> None:
-    """Hand on stdin, if `interactive`, and what the command writes; end with its exit code.
+    """Run `argv` in a task and exit with its exit code. Forwards stdin if `interactive`.
 
     Raises:
-        TaskRefused: it could not be run.
+        TaskRefused: the command could not be started.
     """
     if tty and interactive and not sys.stdin.isatty():
-        render.warn("stdin is no terminal, so the command gets none either")
+        render.warn("stdin is not a terminal, so no TTY is allocated")
         tty = False
     with raw_terminal(tty and interactive):
         stdin = typed() if interactive else None
@@ -84,6 +86,6 @@ def run_inside(
                     stream.buffer.write(data)
                     stream.flush()
             if output.error:
-                raise TaskRefused(f"{task}: {output.error}", remedy="see that the command exists")
+                raise TaskRefused(f"{task}: {output.error}", remedy="check that the command exists")
             if output.exited:
                 raise typer.Exit(output.exit_code)

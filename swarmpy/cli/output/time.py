@@ -1,4 +1,4 @@
-"""Times as people read them: how long ago, how long yet, and the moment itself."""
+"""Formats and parses timestamps, ages and durations."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def now_ms() -> int:
 
 
 def span(seconds: float) -> str:
-    """Return a length of time in its largest unit: 3m, 2h, 5d. Never negative."""
+    """Format a duration in its largest unit: 3m, 2h, 5d. Negative durations become 0s."""
     whole = max(0, int(seconds))
     for unit_s, name in _UNITS:
         if whole >= unit_s:
@@ -28,34 +28,36 @@ def span(seconds: float) -> str:
 
 
 def age(at_ms: int) -> str:
-    """Return how long ago it was; empty for never."""
+    """Format the time since `at_ms`; "" if it is 0."""
     return span((now_ms() - at_ms) / 1000) if at_ms else ""
 
 
 def remaining(until_ms: int) -> str:
-    """Return how long it still lasts; an hour that began a moment ago is one."""
+    """Format the time left until `until_ms`, rounded up so that a new one-hour token shows 1h."""
     left_s = math.ceil((until_ms - now_ms()) / 1000)
     return span(left_s) if left_s > 0 else "expired"
 
 
 def parse(text: str) -> int:
-    """Return ms since the Unix epoch of an ISO 8601 time; one without a zone is local.
+    """Parse an ISO 8601 time into ms since the Unix epoch. The default zone is the local one.
 
     Raises:
-        typer.BadParameter
+        typer.BadParameter: the time is invalid.
     """
     try:
         return round(datetime.fromisoformat(text).timestamp() * 1000)
     except ValueError:
-        raise typer.BadParameter(f"{text!r} is no time; write 2026-12-01T22:00Z") from None
+        raise typer.BadParameter(
+            f"invalid time {text!r}: expected a value such as 2026-12-01T22:00Z"
+        ) from None
 
 
 def past_ms(text: str) -> int:
-    """Return the time that an ISO 8601 time, or a duration before now such as "10m", stands for."""
+    """Parse an ISO 8601 time, or a duration before now such as "10m", into epoch ms."""
     return parse(text) if "-" in text else now_ms() - int(duration_s(text) * 1000)
 
 
 def moment(at_ms: int) -> str:
-    """Return the moment in UTC, to the millisecond."""
+    """Format a time as ISO 8601 in UTC, with milliseconds."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
