@@ -43,7 +43,7 @@ def test_a_probe_is_parsed(text: str, expected: Probe) -> None:
         ("http:web", "invalid port 'web' in 'http:web'"),
         ("tcp:70000", "invalid port"),
         ("often=1s,tcp:80", "expected one of delay, period"),
-        ("expected a number", "is no number"),
+        ("failures=x,tcp:80", "expected a number"),
         ("exec:", "missing command"),
         ("exec:sh '", "No closing quotation"),
     ],

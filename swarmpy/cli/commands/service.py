@@ -8,8 +8,6 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.rollouts import ServiceArgument
-from swarmpy.cli.commands.rollouts import app as rollouts
 from swarmpy.cli.flags.base import ADDS, InspectFlags, ListFlags, WaitFlags, one_of, with_flags
 from swarmpy.cli.flags.ports import port_text
 from swarmpy.cli.flags.resolve_image import digests_of
@@ -26,7 +24,7 @@ from swarmpy.core.container.images import resolvable_images
 from swarmpy.core.model.service import is_job, recorded
 from swarmpy.core.update.status import why_halted
 from swarmpy.pb.control_pb2 import ListServicesResponse, ServiceTally
-from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Service
+from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Revision, Service
 from swarmpy.pb.specs_pb2 import (
     BareMode,
     ContainerSpec,
@@ -41,7 +39,8 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import UpdateConfig
 
 app = noun("Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name.")
-app.registered_commands.extend(rollouts.registered_commands)
+
+ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE")]
 
 MONITOR_S = 5.0
 """Default of --update-monitor."""
@@ -140,6 +139,77 @@ def scale(
         for scaled, size in [(client.scale(service, size), size) for service, size in wanted]:
             render.say(f"{scaled.spec.name} scaled to {size}")
             wait(client, scaled, flags)
+
+
+@app.command("rollback")
+@with_flags
+def rollback(
+    service: ServiceArgument,
+    to: Annotated[
+        int,
+        typer.Option(
+            "--to",
+            metavar="REVISION",
+            min=0,
+            help="Revision to roll back to. Default: the previous one.",
+        ),
+    ] = 0,
+    *,
+    flags: WaitFlags,
+) -> None:
+    """Revert a service to its previous spec or to a given revision."""
+    with SyncClient.connect() as client:
+        returned = client.rollback(service, revision=to)
+        render.say(f"{returned.id} {returned.spec.name}")
+        wait(client, returned, flags)
+
+
+_REVISION_COLUMNS: Columns[Revision] = {
+    "REVISION": lambda row: str(row.number),
+    "IMAGE": lambda row: ", ".join(one.image for one in row.spec.task.containers),
+    "REASON": lambda row: row.reason,
+    "AGE": lambda row: time.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
+}
+
+
+@app.command("history")
+@with_flags
+def history(service: ServiceArgument, flags: ListFlags) -> None:
+    """List the revisions of a service. The last one is current."""
+    with SyncClient.connect() as client:
+        revisions = client.revisions(service)
+    render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+
+
+@app.command("pause")
+def pause(service: ServiceArgument) -> None:
+    """Pause updates of a service until it is resumed."""
+    with SyncClient.connect() as client:
+        render.say(client.pause(service).spec.name)
+
+
+@app.command("resume")
+@with_flags
+def resume(service: ServiceArgument, flags: WaitFlags) -> None:
+    """Resume updates of a service.
+
+    This also resumes an update that was paused because it failed.
+    """
+    with SyncClient.connect() as client:
+        resumed = client.resume(service)
+        render.say(resumed.spec.name)
+        wait(client, resumed, flags)
+
+
+@app.command("restart")
+@with_flags
+def restart(service: ServiceArgument, flags: WaitFlags) -> None:
+    """Restart a service with a rolling update. A job runs again."""
+    with SyncClient.connect() as client:
+        restarted = client.restart(service)
+        render.say(f"{restarted.id} {restarted.spec.name}")
+        wait(client, restarted, flags)
 
 
 @app.command("ls")

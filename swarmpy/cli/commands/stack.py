@@ -6,6 +6,8 @@ error, so that scripts can distinguish the three.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -13,8 +15,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.service import show_services
-from swarmpy.cli.commands.stack_plans import app as plans
-from swarmpy.cli.commands.stack_plans import plan
 from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.flags.stack import (
@@ -27,16 +27,25 @@ from swarmpy.cli.flags.stack import (
 )
 from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import word
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import has_registry, use
+from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.manifest.export.stack import written_stack
 from swarmpy.manifest.load import LoadedStack
-from swarmpy.pb.control_pb2 import StackSummary
+from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.runtime.docker.build import build_image
 
 app = noun("Manage stacks.\n\nSTACK is the name of a stack.")
-app.registered_commands.extend(plans.registered_commands)
+
+
+CHANGES = 2
+"""Exit code of a plan that would change something."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,3 +170,198 @@ def rm(
             render.say(stack)
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
+
+
+@app.command("plan")
+def plan(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Show what a deployment would change.
+
+    The plan includes the tasks that would be replaced and the nodes that would run them.
+
+    Exit codes: 0 no changes, 2 changes, 1 error.
+    """
+    with _errors_are_1():
+        loaded = load(files, name, profiles)
+        with SyncClient.connect() as client:
+            answer = _plan(client, loaded.spec, resolve_image)
+    differs = show_changes(answer.changes)
+    for one in answer.forecasts:
+        render.say(f"tasks of {one.service}: {_in_words(one)}")
+    if differs:
+        index = answer.index
+        render.say(
+            f"index {index}: to apply exactly this plan, use stack deploy --check-index {index}"
+        )
+    _end(differs=differs)
+
+
+@app.command("diff")
+def diff(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Show how a stack differs from a manifest.
+
+    Without -c, the stack is compared with its last deployed revision.
+
+    Exit codes: 0 no differences, 2 differences, 1 error.
+    """
+    with _errors_are_1(), SyncClient.connect() as client:
+        if files or not name:
+            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
+        else:
+            answer = client.return_stack(name, _last(client, name).number, dry_run=True)
+    _end(differs=show_changes(answer.changes))
+
+
+def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
+    apply_mode(spec, resolve_image)
+    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
+
+
+_REVISION_COLUMNS: Columns[StackRevision] = {
+    "REVISION": lambda row: str(row.number),
+    "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
+    "REASON": lambda row: row.reason,
+    "AGE": lambda row: time.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
+    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
+    "MESSAGE": lambda row: row.outcome_message,
+}
+
+
+@app.command("history")
+@with_flags
+def history(stack: StackArgument, flags: ListFlags) -> None:
+    """List the revisions of a stack and their outcomes, oldest first."""
+    with SyncClient.connect() as client:
+        revisions = client.stack_revisions(stack)
+    render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+
+
+@app.command("export")
+def export(
+    stack: StackArgument,
+    revision: Annotated[
+        int,
+        typer.Option(metavar="REVISION", min=0, help="Revision to export. Default: the latest."),
+    ] = 0,
+) -> None:
+    """Export a deployed stack as a Compose file. Secret data is not included."""
+    with SyncClient.connect() as client:
+        rows = {row.number: row for row in client.stack_revisions(stack)}
+        found = rows.get(revision) if revision else _last(client, stack)
+        if found is None:
+            remedy = f"swarmpy stack history {stack}"
+            raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
+        for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
+            held = client.config(row_id).spec
+            config.data = held.data
+            config.entries.update(held.entries)
+    _print(found.spec)
+
+
+@app.command("config")
+def config(
+    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+) -> None:
+    """Print the final Compose file, after merging and interpolation."""
+    _print(load(files, name, profiles).spec)
+
+
+def _print(spec: StackSpec) -> None:
+    text, missing = written_stack(spec)
+    render.say(text.rstrip())
+    for secret in spec.secrets:
+        render.warn(
+            f"the data of secret {secret.name} is omitted; put it in the file that the "
+            "secret refers to"
+        )
+    for field in missing:
+        render.warn(f"{field} cannot be expressed in a Compose file")
+
+
+@app.command("rollback")
+@with_flags
+def rollback(
+    stack: StackArgument,
+    to: Annotated[
+        int,
+        typer.Option(
+            "--to",
+            metavar="REVISION",
+            min=0,
+            help="Revision to roll back to. Default: the last successful one.",
+        ),
+    ] = 0,
+    reason: ReasonOption = "",
+    *,
+    flags: WaitFlags,
+) -> None:
+    """Roll back a stack to an earlier revision.
+
+    Configs and secrets are rolled back too. The command waits for the services to converge.
+    """
+    with SyncClient.connect() as client:
+        number = to or _last_good(client, stack)
+        answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
+        render.say(f"rolling back {stack} to revision {number}")
+        show_changes(answer.changes)
+        wait(client, answer, flags)
+
+
+def _last_good(client: SyncClient, stack: str) -> int:
+    target = client.last_good_revision(stack)
+    if target.outcome == REVISION_OUTCOME_UNKNOWN:
+        render.warn(
+            f"revision {target.number} was deployed by an older version of swarmpy, which did not "
+            "record whether it succeeded"
+        )
+    return target.number
+
+
+def _last(client: SyncClient, stack: str) -> StackRevision:
+    """Return the stack's latest revision. Raises NotFound."""
+    revisions = client.stack_revisions(stack)
+    if not revisions:
+        raise NotFound(
+            f"stack {stack!r} has no revisions",
+            remedy="deploy a manifest: swarmpy stack deploy -c FILE",
+        )
+    return revisions[-1]
+
+
+@contextmanager
+def _errors_are_1() -> Iterator[None]:
+    """Exit with 1 on every error, because exit code 2 means "changes" for these commands."""
+    try:
+        yield
+    except SwarmPyError as error:
+        render.fail(error.message, error.remedy)
+        raise typer.Exit(1) from error
+
+
+def _in_words(one: TaskForecast) -> str:
+    """Return "2 replaced, 1 started (node1 2, node2 1)", and why other tasks would be pending."""
+    counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
+    words = ", ".join(f"{count} {what}" for what, count in counts if count)
+    nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
+    waiting = one.replaced + one.started - sum(one.nodes.values())
+    return (
+        words
+        + (f" ({nodes})" if nodes else "")
+        + (f"; {waiting} pending: {one.reason}" if waiting else "")
+    )
+
+
+def _end(*, differs: bool) -> None:
+    if differs:
+        raise typer.Exit(CHANGES)
+    render.say("nothing would change")

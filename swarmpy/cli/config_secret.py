@@ -1,0 +1,153 @@
+"""The subcommands that `swarmpy config` and `swarmpy secret` share."""
+
+# No `from __future__ import annotations`: Typer reads annotations that refer to local variables.
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated, Generic, Protocol, TypeVar
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import Format, InspectFlags, ListFlags, with_flags
+from swarmpy.cli.flags.files import (
+    DriverOption,
+    FileArgument,
+    FromEnvFileOption,
+    FromFileOption,
+    FromLiteralOption,
+    LabelOption,
+    TemplateOption,
+    given_content,
+)
+from swarmpy.cli.flags.parse import pairs
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.serialize import plain
+from swarmpy.cli.output.table import Columns
+from swarmpy.core.model.file_versions import family_of, number_of
+from swarmpy.pb.objects_pb2 import Config, Secret
+
+T = TypeVar("T", Config, Secret)
+
+_KEY_COLUMNS: Columns[tuple[str, int]] = {
+    "KEY": lambda entry: entry[0] or "(one file)",
+    "SIZE": lambda entry: f"{entry[1]} B",
+}
+
+
+class WriteMethod(Protocol):
+    """A client method that creates or updates a config or secret."""
+
+    def __call__(
+        self,
+        client: SyncClient,
+        name: str,
+        data: bytes,
+        /,
+        *,
+        entries: Mapping[str, bytes],
+        template: bool,
+        labels: Mapping[str, str],
+    ) -> Config | Secret: ...
+
+
+@dataclass(frozen=True)
+class FileResource(Generic[T]):
+    """The differences between configs and secrets: their name and their client methods."""
+
+    name: str
+    create: WriteMethod
+    update: WriteMethod
+    get: Callable[[SyncClient, str], T]
+    list_all: Callable[[SyncClient], Sequence[T]]
+    remove: Callable[[SyncClient, str], None]
+    key_sizes: Callable[[T], Mapping[str, int]]
+    """Returns the size in bytes of each key. A single file has the key ""."""
+    inspect_note: str
+    """The second paragraph of the help of `inspect`."""
+
+
+def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
+    """Add `create`, `update`, `inspect`, `ls` and `rm` to `app`."""
+    kind = resource.name
+    columns: Columns[T] = {
+        "ID": lambda row: row.id,
+        "NAME": family_of,
+        "VERSION": lambda row: str(number_of(row)),
+        "KEYS": lambda row: str(len([key for key in resource.key_sizes(row) if key]) or ""),
+        "SIZE": lambda row: f"{sum(resource.key_sizes(row).values())} B",
+        "AGE": lambda row: time.age(row.created_at_ms),
+    }
+
+    create_help = f"Create a {kind} from a file, stdin or keys."
+    app.command("create", help=create_help)(
+        _write_command(resource.create, lambda _, created: created.id)
+    )
+    update_help = (
+        f"Create a new version of a {kind}.\n\n"
+        "Services that track the latest version get a rolling update, or their files change "
+        "in place."
+    )
+    app.command("update", help=update_help)(
+        _write_command(
+            resource.update, lambda name, updated: f"{name} is at version {number_of(updated)}"
+        )
+    )
+
+    inspect_help = f"Display the keys and sizes of a {kind}'s latest version."
+
+    @app.command("inspect", help=f"{inspect_help}\n\n{resource.inspect_note}")
+    @with_flags
+    def inspect(
+        reference: Annotated[str, typer.Argument(metavar=kind.upper())], flags: InspectFlags
+    ) -> None:
+        with SyncClient.connect() as client:
+            found = resource.get(client, reference)
+        if flags.output is Format.TABLE:
+            render.show(list(resource.key_sizes(found).items()), _KEY_COLUMNS, flags.output, list)
+        else:
+            render.show([found], columns, flags.output, plain)
+
+    @app.command("ls", help=f"List {kind}s.")
+    @with_flags
+    def ls(flags: ListFlags) -> None:
+        with SyncClient.connect() as client:
+            rows = resource.list_all(client)
+        render.listing(rows, columns, lambda row: row.id, flags)
+
+    @app.command("rm", help=f"Remove one or more unused {kind}s with all their versions.")
+    def rm(references: Annotated[list[str], typer.Argument(metavar=f"{kind.upper()}...")]) -> None:
+        with SyncClient.connect() as client:
+            for reference in references:
+                resource.remove(client, reference)
+                render.say(reference)
+
+
+def _write_command(
+    write: WriteMethod, format_result: Callable[[str, Config | Secret], str]
+) -> Callable[..., None]:
+    """Return a command that reads the content, calls `write` and prints the result."""
+
+    def command(  # noqa: PLR0913, PLR0917  one parameter per flag
+        name: Annotated[str, typer.Argument(metavar="NAME")],
+        file: FileArgument = "",
+        from_file: FromFileOption = None,
+        from_literal: FromLiteralOption = None,
+        from_env_file: FromEnvFileOption = None,
+        template: TemplateOption = False,
+        template_driver: DriverOption = "",
+        label: LabelOption = None,
+    ) -> None:
+        content = given_content(file, from_file, from_literal, from_env_file)
+        with SyncClient.connect() as client:
+            result = write(
+                client,
+                name,
+                content.data,
+                entries=content.entries,
+                template=template or template_driver == "golang",
+                labels=pairs(label or []),
+            )
+        render.say(format_result(name, result))
+
+    return command
