@@ -15,15 +15,15 @@ def only(control: FakeControl) -> CronJob:
 
 
 def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
-    said = run(
+    result = run(
         "cronjob", "create", "30 3 * * *", "backup:2", "--name", "nightly",
         "--time-zone", "Europe/Berlin", "--concurrency", "forbid", "--starting-deadline", "5m",
         "--replicas", "4", "--max-concurrent", "2", "--backoff-limit", "1",
         "--active-deadline", "1h", "--ttl-after-finish", "1d", "-e", "A=1", "--", "dump", "all",
     )  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     row = only(control)
-    assert said.stdout == f"{row.id} nightly\n"
+    assert result.stdout == f"{row.id} nightly\n"
     spec, job = row.spec, row.spec.job
     assert (spec.schedule, spec.time_zone) == ("30 3 * * *", "Europe/Berlin")
     assert spec.concurrency_policy == CONCURRENCY_POLICY_FORBID
@@ -37,11 +37,11 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
 def test_update_applies_the_given_flags(run: Run, control: FakeControl) -> None:
     assert run("cronjob", "create", "@hourly", "backup:2", "--suspend", "-e", "A=1").exit_code == 0
     assert only(control).spec.suspend
-    said = run(
+    result = run(
         "cronjob", "update", "backup", "--schedule", "@daily", "--image", "backup:3", "--env-rm",
         "A", "--env-add", "B=2", "--failed-history", "5", "--no-suspend", "--args", "dump all",
     )  # fmt: skip
-    assert said.stdout == "backup\n", said.output
+    assert result.stdout == "backup\n", result.output
     spec = only(control).spec
     assert (spec.schedule, spec.failed_history, spec.suspend) == ("@daily", 5, False)
     [container] = spec.job.task.containers
@@ -65,6 +65,6 @@ def test_a_cron_job_is_suspended_resumed_run_and_removed(run: Run, control: Fake
 
 
 def test_an_unknown_concurrency_policy_is_rejected(run: Run) -> None:
-    said = run("cronjob", "create", "@hourly", "backup:2", "--concurrency", "skip")
-    assert said.exit_code == 2
-    assert "'skip' is not one of allow, forbid, replace" in said.output
+    result = run("cronjob", "create", "@hourly", "backup:2", "--concurrency", "skip")
+    assert result.exit_code == 2
+    assert "'skip' is not one of allow, forbid, replace" in result.output

@@ -45,11 +45,11 @@ def created(
 ) -> ServiceSpec:
     (tmp_path / "env").write_text("# comment\nMODE=file\nMYVAR=other\n")
     monkeypatch.setenv("HOME_TOWN", "Ulm")
-    words = CREATE.replace("FILE", str(tmp_path / "env")).split()
-    said = run("service", "create", *words)
-    assert said.exit_code == 0, said.output
+    args = CREATE.replace("FILE", str(tmp_path / "env")).split()
+    result = run("service", "create", *args)
+    assert result.exit_code == 0, result.output
     spec = only_spec(control)
-    assert said.stdout.split() == list(control.rows["services"])
+    assert result.stdout.split() == list(control.rows["services"])
     return spec
 
 
@@ -76,8 +76,8 @@ def test_create_applies_docker_flags(created: ServiceSpec) -> None:
 def test_update_adds_and_removes_entries(
     run: Run, control: FakeControl, created: ServiceSpec
 ) -> None:
-    said = run("service", "update", *UPDATE.split())
-    assert said.exit_code == 0, said.output
+    result = run("service", "update", *UPDATE.split())
+    assert result.exit_code == 0, result.output
     spec = only_spec(control)
     container = spec.task.containers[0]
     assert dict(container.environment) == {"A": "2", "HOME_TOWN": "Ulm", "MODE": "file"}
@@ -99,8 +99,8 @@ def test_update_adds_and_removes_entries(
 def test_omitted_flags_change_nothing(run: Run, control: FakeControl) -> None:
     assert run("service", "create", "demo:1", "--name", "web", "-d").exit_code == 0
     before = only_spec(control).SerializeToString(deterministic=True)
-    said = run("service", "update", "web", "--env-rm", "NONE", "--ulimit-rm", "core")
-    assert "nothing to change" in said.stderr
+    result = run("service", "update", "web", "--env-rm", "NONE", "--ulimit-rm", "core")
+    assert "nothing to change" in result.stderr
     assert run("service", "update", "web", "--image", "demo:2", "-d").exit_code == 0
     assert run("service", "update", "web", "--image", "demo:1", "-d").exit_code == 0
     assert only_spec(control).SerializeToString(deterministic=True) == before
@@ -109,8 +109,8 @@ def test_omitted_flags_change_nothing(run: Run, control: FakeControl) -> None:
 def test_swap_is_added_to_the_memory_limit_when_either_changes(
     run: Run, control: FakeControl
 ) -> None:
-    def changed(*words: str) -> int:
-        assert run("service", *words, "-d").exit_code == 0
+    def changed(*args: str) -> int:
+        assert run("service", *args, "-d").exit_code == 0
         return only_spec(control).task.containers[0].host.swap_bytes >> 20
 
     limits = ("--limit-memory", "100m", "--memory-swap", "50m", "--memory-swappiness", "0")
@@ -132,7 +132,7 @@ def test_update_with_rollback_restores_the_previous_spec(run: Run, control: Fake
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("args", "hint"),
     [
         (["--publish", "port=80"], "published, target"),
         (["--network", "alias=a"], "name=back,alias=api"),
@@ -142,9 +142,7 @@ def test_update_with_rollback_restores_the_previous_spec(run: Run, control: Fake
         (["--mount", "type=volume,source=a,target=/a,volume-driver=nfs"], "swarmpy volume create"),
     ],
 )
-def test_invalid_flag_values_are_rejected_with_a_hint(
-    run: Run, words: list[str], hint: str
-) -> None:
-    said = run("service", "create", "demo", *words)
-    assert said.exit_code == 2
-    assert hint in said.stderr
+def test_invalid_flag_values_are_rejected_with_a_hint(run: Run, args: list[str], hint: str) -> None:
+    result = run("service", "create", "demo", *args)
+    assert result.exit_code == 2
+    assert hint in result.stderr

@@ -14,8 +14,8 @@ from tests.client.fake_control import FakeControl
 def shop(run: Run, control: FakeControl) -> Run:
     """Run against two services."""
     for name, tier in (("shop_web", "front"), ("shop_db", "back")):
-        words = ("--name", name, "--label", f"tier={tier}", "--replicas", "2", "--detach")
-        assert run("service", "create", "demo:1", *words).exit_code == 0
+        args = ("--name", name, "--label", f"tier={tier}", "--replicas", "2", "--detach")
+        assert run("service", "create", "demo:1", *args).exit_code == 0
     return run
 
 
@@ -67,15 +67,15 @@ def test_tasks_are_filtered_by_desired_state(shop: Run) -> None:
 
 
 def test_inspect_accepts_a_template(shop: Run) -> None:
-    said = shop("service", "inspect", "--format", "{{.Spec.Name}}", "shop_web")
-    assert said.stdout == "shop_web\n"
+    result = shop("service", "inspect", "--format", "{{.Spec.Name}}", "shop_web")
+    assert result.stdout == "shop_web\n"
     labels = shop("service", "inspect", "-f", "{{json .Spec.Labels}}", "shop_web").stdout
     assert json.loads(labels) == {"tier": "front"}
     assert "name: shop_web" in shop("service", "inspect", "--pretty", "shop_web").stdout
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("args", "hint"),
     [
         (["--format", "csv"], "expected table, json, yaml"),
         (["--format", "{{range .Ports}}x{{end}}"], "{{json .}}"),
@@ -84,11 +84,11 @@ def test_inspect_accepts_a_template(shop: Run) -> None:
     ],
 )
 def test_an_invalid_format_or_filter_is_a_usage_error(
-    shop: Run, words: list[str], hint: str
+    shop: Run, args: list[str], hint: str
 ) -> None:
-    said = shop("service", "ls", *words)
-    assert said.exit_code == 2
-    assert hint in said.stderr
+    result = shop("service", "ls", *args)
+    assert result.exit_code == 2
+    assert hint in result.stderr
 
 
 def test_docker_swarm_subcommands_are_accepted(run: Run, control: FakeControl) -> None:

@@ -12,28 +12,28 @@ from tests.client.fake_control import FakeControl
 
 
 def test_ls_shows_matches_backends_and_problems(run: Run) -> None:
-    said = run("ingress", "ls")
-    assert said.exit_code == 0
+    result = run("ingress", "ls")
+    assert result.exit_code == 0
     for word in ("shop_web", "shop.example, path /cart", "shop_web:80", "no backends"):
-        assert word in said.stdout
+        assert word in result.stdout
     assert run("ingress", "ls", "-q").stdout == "r1\n"
     assert "troubles" in run("ingress", "inspect", "shop_web").stdout
     assert run("ingress", "inspect", "nothing").exit_code == 1
 
 
 def test_explain_shows_the_route_and_its_tasks_with_scores(run: Run, control: FakeControl) -> None:
-    said = run("ingress", "explain", "shop.example/cart/1").stdout
-    assert said.splitlines() == [
+    output = run("ingress", "explain", "shop.example/cart/1").stdout
+    assert output.splitlines() == [
         "route shop_web takes it, because of shop.example, path /cart; 1 task may answer",
         "",
         "shop_web:80 (100%)",
         "  shop_web.1  no requests yet",
     ]
     control.requests = 1
-    said = run("ingress", "explain", "shop.example/cart/1").stdout
-    assert "  shop_web.1  score 0.5: first byte after 2.0 ms, 0 in flight" in said
-    said = run("ingress", "explain", "https://shop.example/").stdout
-    assert said == "the answer is 404: routes of shop.example want shop.example, path /cart\n"
+    output = run("ingress", "explain", "shop.example/cart/1").stdout
+    assert "  shop_web.1  score 0.5: first byte after 2.0 ms, 0 in flight" in output
+    output = run("ingress", "explain", "https://shop.example/").stdout
+    assert output == "the answer is 404: routes of shop.example want shop.example, path /cart\n"
     assert "no URL" in run("ingress", "explain", "http://").output
 
 

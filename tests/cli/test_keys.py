@@ -14,9 +14,9 @@ from tests.client.fake_control import FakeControl
 
 
 def test_the_gossip_profile_can_be_changed(run: Run, control: FakeControl) -> None:
-    said = run("cluster", "update", "--gossip-profile", "wan")
-    assert said.exit_code == 0, said.output
-    assert 'gossip_profile: "wan"' in said.stdout
+    result = run("cluster", "update", "--gossip-profile", "wan")
+    assert result.exit_code == 0, result.output
+    assert 'gossip_profile: "wan"' in result.stdout
     assert control.cluster.spec.gossip_profile == "wan"
 
 
@@ -51,7 +51,7 @@ def test_the_unlock_key_is_shown_and_rotated(run: Run, control: FakeControl) -> 
 
 
 @pytest.mark.parametrize(
-    ("method", "words"),
+    ("method", "args"),
     [
         ("RotateUnlockKey", ("unlock-key", "--rotate", "-q")),
         ("UpdateCluster", ("cluster", "update", "--autolock")),
@@ -59,20 +59,20 @@ def test_the_unlock_key_is_shown_and_rotated(run: Run, control: FakeControl) -> 
     ids=["rotated", "turned on"],
 )
 def test_the_new_key_is_shown_when_the_outcome_is_unknown(
-    run: Run, control: FakeControl, method: str, words: tuple[str, ...]
+    run: Run, control: FakeControl, method: str, args: tuple[str, ...]
 ) -> None:
     control.failures[method] = [OutcomeUnknown("the leader went away")]
-    said = run(*words)
-    assert said.exit_code == 1
-    assert "the leader went away" in said.stderr
-    assert UNLOCK_KEY.parse(said.stderr.split()[-1])
+    result = run(*args)
+    assert result.exit_code == 1
+    assert "the leader went away" in result.stderr
+    assert UNLOCK_KEY.parse(result.stderr.split()[-1])
 
 
 def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "b"
-    said = run("backup", str(file))
-    assert said.exit_code == 0, said.output
-    key = said.stdout.split()[-1]
+    result = run("backup", str(file))
+    assert result.exit_code == 0, result.output
+    key = result.stdout.split()[-1]
     assert ClosedBackup("b", file.read_bytes()).open(key).index == 7
     again = run("backup", str(file))
     assert again.exit_code == 6
@@ -84,14 +84,14 @@ def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path
 
 def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "b"
-    said = run("backup", str(file), "--passphrase", stdin="open sesame\n")
-    assert said.exit_code == 0, said.output
-    assert "SWMBAK" not in said.stdout
+    result = run("backup", str(file), "--passphrase", stdin="open sesame\n")
+    assert result.exit_code == 0, result.output
+    assert "SWMBAK" not in result.stdout
     assert ClosedBackup("b", file.read_bytes()).open("open sesame").term == 2
 
 
 @pytest.mark.parametrize(
-    ("words", "stdin", "why"),
+    ("args", "stdin", "why"),
     [
         (["backup", "{tmp}/no/such/b"], None, "is not a directory"),
         (["backup", "{tmp}/b", "--passphrase"], "short\n", "expected 8 to 1024"),
@@ -103,20 +103,20 @@ def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> Non
     ids=["no directory", "short", "no passphrase", "no file", "a directory", "no backup"],
 )
 def test_invalid_backup_and_restore_input_is_reported_and_leaves_no_files(
-    run: Run, tmp_path: Path, words: list[str], stdin: str | None, why: str
+    run: Run, tmp_path: Path, args: list[str], stdin: str | None, why: str
 ) -> None:
     before = sorted(tmp_path.iterdir())
-    said = run(*(word.format(tmp=tmp_path) for word in words), stdin=stdin)
-    assert said.exit_code == 2
-    assert why in said.stderr
+    result = run(*(word.format(tmp=tmp_path) for word in args), stdin=stdin)
+    assert result.exit_code == 2
+    assert why in result.stderr
     assert sorted(tmp_path.iterdir()) == before
 
 
 def test_a_locked_manager_error_suggests_unlock(run: Run, control: FakeControl) -> None:
     control.failures["ListNodes"] = [Locked.node("manager")]
-    said = run("node", "ls")
-    assert said.exit_code == 1
-    assert said.stderr.splitlines() == [
+    result = run("node", "ls")
+    assert result.exit_code == 1
+    assert result.stderr.splitlines() == [
         "error: this manager is locked: its keys are not open yet",
         "hint: swarmpy unlock",
     ]
@@ -127,9 +127,9 @@ def test_an_invalid_key_source_changes_nothing(run: Run, tmp_path: Path, source:
     state_dir = tmp_path / "state"
     address = ("--advertise-addr", "127.0.0.9", "--listen-addr", "127.0.0.9")
     node = ("--state-dir", str(state_dir), "--runtime", "process", *address)
-    said = run("init", *node, "--key-source", source)
-    assert said.exit_code == 2
-    assert "expected one of auto, systemd, keyring, file, passphrase" in said.stderr
+    result = run("init", *node, "--key-source", source)
+    assert result.exit_code == 2
+    assert "expected one of auto, systemd, keyring, file, passphrase" in result.stderr
     assert not state_dir.exists()
 
 
@@ -137,19 +137,19 @@ def test_unlock_without_a_daemon_is_an_error(
     tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/missing.sock")
-    said = run("unlock", stdin="SWMKEY-1-x\n")
-    assert said.exit_code == 1
-    assert "no node daemon is listening" in said.stderr
+    result = run("unlock", stdin="SWMKEY-1-x\n")
+    assert result.exit_code == 1
+    assert "no node daemon is listening" in result.stderr
 
 
 def test_a_remote_node_cannot_be_unlocked(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SWARMPY_HOST", "192.0.2.1:2378")
-    said = run("unlock", stdin="SWMKEY-1-x\n")
-    assert said.exit_code == 2
-    assert "own host" in said.stderr
+    result = run("unlock", stdin="SWMKEY-1-x\n")
+    assert result.exit_code == 2
+    assert "own host" in result.stderr
 
 
 def test_force_new_cluster_requires_an_existing_node(run: Run, tmp_path: Path) -> None:
-    said = run("init", "--force-new-cluster", "--state-dir", str(tmp_path / "none"))
-    assert said.exit_code == 1
-    assert "no node lives in" in said.stderr
+    result = run("init", "--force-new-cluster", "--state-dir", str(tmp_path / "none"))
+    assert result.exit_code == 1
+    assert "no node lives in" in result.stderr

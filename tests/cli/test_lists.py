@@ -34,7 +34,7 @@ LISTS = [
 
 
 @pytest.fixture
-def stocked(run: Run, control: FakeControl) -> Run:
+def populated(run: Run, control: FakeControl) -> Run:
     """Run against a swarm that has one of everything."""
     run("token", "create")
     run("config", "create", "motd", "-", stdin="hello")
@@ -48,21 +48,21 @@ def stocked(run: Run, control: FakeControl) -> Run:
     return run
 
 
-@pytest.mark.parametrize("words", LISTS, ids=" ".join)
-def test_lists_in_every_format(stocked: Run, words: list[str]) -> None:
-    table = stocked(*words)
+@pytest.mark.parametrize("args", LISTS, ids=" ".join)
+def test_lists_in_every_format(populated: Run, args: list[str]) -> None:
+    table = populated(*args)
     assert table.exit_code == 0, table.output
     assert len(table.stdout.splitlines()) >= 2
-    as_json = json.loads(stocked(*words, "--format", "json").stdout)
-    as_yaml = yaml.safe_load(stocked(*words, "--format", "yaml").stdout)
+    as_json = json.loads(populated(*args, "--format", "json").stdout)
+    as_yaml = yaml.safe_load(populated(*args, "--format", "yaml").stdout)
     assert as_json == as_yaml
     assert len(as_json) >= 1
-    ids = stocked(*words, "-q").stdout.splitlines()
+    ids = populated(*args, "-q").stdout.splitlines()
     assert len(ids) == len(as_json)
 
 
-def test_node_ls_marks_the_leader(stocked: Run) -> None:
-    lines = stocked("node", "ls").stdout.splitlines()
+def test_node_ls_marks_the_leader(populated: Run) -> None:
+    lines = populated("node", "ls").stdout.splitlines()
     assert lines[0].split() == [
         "ID", "HOSTNAME", "STATE", "GOSSIP", "AVAILABILITY", "ROLE", "ADDRESS", "ENGINE", "AGE"
     ]  # fmt: skip
@@ -71,68 +71,68 @@ def test_node_ls_marks_the_leader(stocked: Run) -> None:
     assert "beta" in lines[2]
 
 
-def test_json_keeps_numbers_and_uses_enum_names(stocked: Run) -> None:
-    services = json.loads(stocked("service", "ls", "--format", "json").stdout)
+def test_json_keeps_numbers_and_uses_enum_names(populated: Run) -> None:
+    services = json.loads(populated("service", "ls", "--format", "json").stdout)
     service = next(one for one in services if one["spec"]["name"] == "web")
     assert service["spec"]["replicated"]["replicas"] == 1
     assert (service["running"], service["wanted"]) == (1, 1)
-    [task] = json.loads(stocked("task", "ls", "--format", "json").stdout)
+    [task] = json.loads(populated("task", "ls", "--format", "json").stdout)
     assert task["status"]["state"] == "running"
 
 
-def test_a_secret_is_listed_without_its_content(stocked: Run) -> None:
-    assert "hush" not in stocked("secret", "ls", "--format", "json").stdout
+def test_a_secret_is_listed_without_its_content(populated: Run) -> None:
+    assert "hush" not in populated("secret", "ls", "--format", "json").stdout
 
 
 def test_service_ps_groups_replaced_tasks_under_their_successor(
-    stocked: Run, control: FakeControl
+    populated: Run, control: FakeControl
 ) -> None:
-    stocked("service", "update", "web", "--image", "newer", "--detach")
-    lines = stocked("service", "ps", "web").stdout.splitlines()
+    populated("service", "update", "web", "--image", "newer", "--detach")
+    lines = populated("service", "ps", "web").stdout.splitlines()
     assert lines[1].startswith("web.1 ")
     assert "newer" in lines[1]
     assert lines[2].startswith("  \\_ web.1 ")
     assert "shutdown" in lines[2]
-    assert stocked("stack", "ps", "shop").stdout.splitlines() == lines
+    assert populated("stack", "ps", "shop").stdout.splitlines() == lines
 
 
-def test_service_ps_shows_why_a_task_is_pending(stocked: Run) -> None:
-    stocked("service", "create", "demo", "--name", "big", "-l",
+def test_service_ps_shows_why_a_task_is_pending(populated: Run) -> None:
+    populated("service", "create", "demo", "--name", "big", "-l",
             "fake=pending: needs 64.0 cpus", "--detach")  # fmt: skip
-    assert "needs 64.0 cpus" in stocked("service", "ps", "big").stdout
+    assert "needs 64.0 cpus" in populated("service", "ps", "big").stdout
 
 
-def test_service_ps_marks_tasks_on_a_down_node(stocked: Run, control: FakeControl) -> None:
+def test_service_ps_marks_tasks_on_a_down_node(populated: Run, control: FakeControl) -> None:
     for node in control.rows["nodes"].values():
         node.status.state = NODE_STATE_DOWN
-    assert "is down; showing the last reported state" in stocked("service", "ps", "web").stdout
+    assert "is down; showing the last reported state" in populated("service", "ps", "web").stdout
 
 
-def test_lists_show_a_paused_update(stocked: Run, control: FakeControl) -> None:
-    assert stocked("service", "pause", "web").exit_code == 0
-    assert "1/1 (updates paused)" in stocked("service", "ls").stdout
-    assert "outdated" not in stocked("service", "ps", "web").stdout
+def test_lists_show_a_paused_update(populated: Run, control: FakeControl) -> None:
+    assert populated("service", "pause", "web").exit_code == 0
+    assert "1/1 (updates paused)" in populated("service", "ls").stdout
+    assert "outdated" not in populated("service", "ps", "web").stdout
     control.find("services", "web").spec_version += 1
     why = "outdated: somebody paused its updates"
-    assert why in stocked("service", "ps", "web").stdout
+    assert why in populated("service", "ps", "web").stdout
 
 
-def test_no_colour_without_a_terminal(stocked: Run) -> None:
-    assert "\x1b" not in stocked("node", "ls").stdout
+def test_no_colour_without_a_terminal(populated: Run) -> None:
+    assert "\x1b" not in populated("node", "ls").stdout
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [["node", "inspect", "alpha"], ["service", "inspect", "web"], ["task", "inspect", "web.1"]],
     ids=" ".join,
 )
-def test_inspect_prints_yaml_or_json(stocked: Run, words: list[str]) -> None:
-    as_yaml: dict[str, Any] = yaml.safe_load(stocked(*words).stdout)
-    assert as_yaml == json.loads(stocked(*words, "--format", "json").stdout)
+def test_inspect_prints_yaml_or_json(populated: Run, args: list[str]) -> None:
+    as_yaml: dict[str, Any] = yaml.safe_load(populated(*args).stdout)
+    assert as_yaml == json.loads(populated(*args, "--format", "json").stdout)
     assert as_yaml["id"]
 
 
-def test_network_inspect_shows_attached_tasks(stocked: Run, control: FakeControl) -> None:
+def test_network_inspect_shows_attached_tasks(populated: Run, control: FakeControl) -> None:
     network = next(row for row in control.rows["networks"].values() if row.spec.name == "back")
     node = next(iter(control.rows["nodes"].values()))
     node.description.encryption = "WireGuard in the kernel"
@@ -141,7 +141,7 @@ def test_network_inspect_shows_attached_tasks(stocked: Run, control: FakeControl
     task.addresses.add(network_id=network.id, address="10.128.0.7/24")
     network.subnet = "10.128.0.0/24"
     node.description.subnets.add(subnet="10.128.0.0/20", interface="eth0")
-    shown = yaml.safe_load(stocked("network", "inspect", "back").stdout)
+    shown = yaml.safe_load(populated("network", "inspect", "back").stdout)
     [attached] = shown["attached"]
     assert attached == {
         "task": task.id,

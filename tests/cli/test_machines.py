@@ -32,13 +32,13 @@ from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 from tests.client.served import served
 
-Asked = list[tuple[Any, ...]]
+DaemonCalls = list[tuple[Any, ...]]
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> Asked:
+def daemon_calls(monkeypatch: pytest.MonkeyPatch) -> DaemonCalls:
     """Record what the daemon's functions are called with, instead of starting one."""
-    calls: Asked = []
+    calls: DaemonCalls = []
 
     def record(name: str) -> Any:
         def called(*args: Any, **flags: Any) -> Any:
@@ -53,21 +53,21 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Asked:
     return calls
 
 
-def invoke(*words: str) -> Any:
-    return CliRunner().invoke(app, list(words))
+def invoke(*args: str) -> Any:
+    return CliRunner().invoke(app, list(args))
 
 
 def test_init_starts_the_daemon_and_shows_how_to_join(
-    asked: Asked, control: FakeControl, tmp_path: Path
+    daemon_calls: DaemonCalls, control: FakeControl, tmp_path: Path
 ) -> None:
     socket = tmp_path / "s.sock"
     with served(control, socket):
-        said = invoke("init", "--advertise-addr", "192.0.2.7", "--state-dir", str(tmp_path / "a"),
+        result = invoke("init", "--advertise-addr", "192.0.2.7", "--state-dir", str(tmp_path / "a"),
                       "--socket", str(socket), "--runtime", "process",
                       "--generic-resource", "gpu=2", "--default-addr-pool", "10.20.0.0/16",
                       "--dispatcher-heartbeat", "5s")  # fmt: skip
-    assert said.exit_code == 0, said.output
-    [(_, settings, wish, *of_the_swarm), started] = asked
+    assert result.exit_code == 0, result.output
+    [(_, settings, wish, *of_the_swarm), started] = daemon_calls
     assert started == ("start", settings)
     assert (wish, of_the_swarm) == (
         NO_WISH,
@@ -77,14 +77,16 @@ def test_init_starts_the_daemon_and_shows_how_to_join(
     assert (settings.advertise_address, settings.runtime) == ("192.0.2.7", "process")
     assert settings.socket_path == socket
     assert settings.generic_resources == {"gpu": 2}
-    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in said.stdout
+    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in result.stdout
 
 
-def test_init_in_the_foreground_runs_the_daemon_in_process(asked: Asked, tmp_path: Path) -> None:
-    said = invoke("init", "--foreground", "--state-dir", str(tmp_path), "--cluster-port", "9377")
-    assert said.exit_code == 0, said.output
-    assert [call[0] for call in asked] == ["prepare_first", "run_foreground"]
-    assert asked[0][1].cluster_port == 9377
+def test_init_in_the_foreground_runs_the_daemon_in_process(
+    daemon_calls: DaemonCalls, tmp_path: Path
+) -> None:
+    result = invoke("init", "--foreground", "--state-dir", str(tmp_path), "--cluster-port", "9377")
+    assert result.exit_code == 0, result.output
+    assert [call[0] for call in daemon_calls] == ["prepare_first", "run_foreground"]
+    assert daemon_calls[0][1].cluster_port == 9377
 
 
 @pytest.mark.parametrize(
@@ -92,28 +94,28 @@ def test_init_in_the_foreground_runs_the_daemon_in_process(asked: Asked, tmp_pat
     [["--advertise-addr", "nowhere"], ["--runtime", "magic"], ["--api-port", "0"]],
     ids=lambda flags: flags[0],
 )
-def test_init_rejects_invalid_settings(asked: Asked, flags: list[str]) -> None:
+def test_init_rejects_invalid_settings(daemon_calls: DaemonCalls, flags: list[str]) -> None:
     assert invoke("init", *flags).exit_code == 2
-    assert not asked
+    assert not daemon_calls
 
 
 def test_start_uses_the_saved_settings(
-    asked: Asked, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    daemon_calls: DaemonCalls, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(LocalClient, "status", lambda _: GetStatusResponse(ready=True))
     nobody = invoke("start", "--state-dir", str(tmp_path))
-    assert (nobody.exit_code, asked) == (1, [])
+    assert (nobody.exit_code, daemon_calls) == (1, [])
     assert "swarmpy init" in nobody.stderr
     settings = Settings(state_dir=tmp_path, advertise_address="192.0.2.7")
     save(settings, LocalDisk())
     assert invoke("start", "--state-dir", str(tmp_path)).exit_code == 0
-    assert asked == [("start", settings)]
+    assert daemon_calls == [("start", settings)]
 
 
-def test_join_passes_the_address_and_token(asked: Asked, tmp_path: Path) -> None:
-    said = invoke("join", "192.0.2.1", "--token", "SWMPY-1-x", "--state-dir", str(tmp_path))
-    assert said.exit_code == 0, said.output
-    [(_, settings, address, token, _), started] = asked
+def test_join_passes_the_address_and_token(daemon_calls: DaemonCalls, tmp_path: Path) -> None:
+    result = invoke("join", "192.0.2.1", "--token", "SWMPY-1-x", "--state-dir", str(tmp_path))
+    assert result.exit_code == 0, result.output
+    [(_, settings, address, token, _), started] = daemon_calls
     assert (address, token) == ("192.0.2.1:2377", "SWMPY-1-x")
     assert started == ("start", settings)
     assert settings.state_dir == tmp_path
@@ -124,9 +126,9 @@ def test_a_refused_token_is_one_message(monkeypatch: pytest.MonkeyPatch, tmp_pat
         raise TokenRefused("the token has expired", remedy="swarmpy token create makes another")
 
     monkeypatch.setattr(bootstrap, "prepare_joining", refuse)
-    said = invoke("join", "192.0.2.1", "--token", "x", "--state-dir", str(tmp_path))
-    assert said.exit_code == 1
-    assert said.stderr.splitlines() == [
+    result = invoke("join", "192.0.2.1", "--token", "x", "--state-dir", str(tmp_path))
+    assert result.exit_code == 1
+    assert result.stderr.splitlines() == [
         "error: the token has expired",
         "hint: swarmpy token create makes another",
     ]
@@ -143,16 +145,16 @@ def put_identity(directory: Path, role: NodeRole.ValueType) -> None:
     (directory / "node.pem").write_bytes(b"".join(parts))
 
 
-def test_leave_requires_force_on_a_manager(asked: Asked, tmp_path: Path) -> None:
+def test_leave_requires_force_on_a_manager(daemon_calls: DaemonCalls, tmp_path: Path) -> None:
     put_identity(tmp_path, NODE_ROLE_MANAGER)
-    said = invoke("leave", "--state-dir", str(tmp_path))
-    assert said.exit_code == 1
-    assert "this node is a manager" in said.stderr
-    assert not asked
+    result = invoke("leave", "--state-dir", str(tmp_path))
+    assert result.exit_code == 1
+    assert "this node is a manager" in result.stderr
+    assert not daemon_calls
     assert invoke("leave", "--force", "--state-dir", str(tmp_path)).exit_code == 0
     put_identity(tmp_path, NODE_ROLE_WORKER)
     assert invoke("leave", "--state-dir", str(tmp_path)).exit_code == 0
-    assert [call[0] for call in asked] == ["leave", "leave"]
+    assert [call[0] for call in daemon_calls] == ["leave", "leave"]
 
 
 def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
@@ -163,9 +165,9 @@ def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
         Finding("engine", False, "no docker", "start it"),
     ]
     monkeypatch.setattr("swarmpy.daemon.diagnostics.doctor.check", lambda _: findings)
-    said = invoke("doctor", "--state-dir", str(tmp_path))
-    assert said.exit_code == 1
-    assert [line.split() for line in said.stdout.splitlines()] == [
+    result = invoke("doctor", "--state-dir", str(tmp_path))
+    assert result.exit_code == 1
+    assert [line.split() for line in result.stdout.splitlines()] == [
         ["✔", "disk", "12", "GB", "free"],
         ["✘", "engine", "no", "docker"],
         ["→", "start", "it"],
@@ -174,16 +176,16 @@ def test_doctor_prints_the_remedy_and_fails_when_a_check_fails(
     assert invoke("doctor", "--state-dir", str(tmp_path)).exit_code == 0
 
 
-def test_dev_passes_its_flags(asked: Asked) -> None:
+def test_dev_passes_its_flags(daemon_calls: DaemonCalls) -> None:
     assert invoke("dev", "--managers", "1", "--workers", "4", "--once").exit_code == 0
-    [(name, wanted, _)] = asked
+    [(name, wanted, _)] = daemon_calls
     assert name == "dev"
     assert (wanted.managers, wanted.workers, wanted.once) == (1, 4, True)
 
 
 def test_a_token_is_shown_with_the_command_that_uses_it(run: Run, control: FakeControl) -> None:
-    said = run("token", "create", "--role", "manager", "--ttl", "30m", "--uses", "2")
-    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in said.stdout
+    result = run("token", "create", "--role", "manager", "--ttl", "30m", "--uses", "2")
+    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in result.stdout
     [token] = control.tokens.values()
     assert (token.role, token.uses_left) == (NODE_ROLE_MANAGER, 2)
     assert run("token", "create", "-q").stdout == "SWMPY-1-digest-secret\n"
@@ -246,11 +248,11 @@ def test_draining_a_node_with_bound_volumes_requires_confirmation(
     beta = next(node for node in control.rows["nodes"].values() if _is(node, "beta"))
     spec = VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT)
     control.put("volumes", Volume(spec=spec, node_ids=[beta.id]))
-    for words in (["node", "drain", "beta"], ["node", "update", "--availability", "drain", "beta"]):
-        said = run(*words)
-        assert said.exit_code == 1
-        assert "volume data-db-0 exists only on beta: db-0 will be down" in said.stderr
-        assert "swarmpy node drain --force beta" in said.stderr
+    for args in (["node", "drain", "beta"], ["node", "update", "--availability", "drain", "beta"]):
+        result = run(*args)
+        assert result.exit_code == 1
+        assert "volume data-db-0 exists only on beta: db-0 will be down" in result.stderr
+        assert "swarmpy node drain --force beta" in result.stderr
     assert beta.spec.availability != AVAILABILITY_DRAIN
     assert run("node", "drain", "--force", "beta").exit_code == 0
     assert beta.spec.availability == AVAILABILITY_DRAIN
@@ -259,11 +261,11 @@ def test_draining_a_node_with_bound_volumes_requires_confirmation(
 def test_drain_warns_about_node_local_volumes(run: Run, control: FakeControl) -> None:
     run("service", "create", "demo", "--name", "db", "--mount", "source=data,target=/d", "--detach")
     task = next(iter(control.rows["tasks"].values()))
-    said = run("node", "drain", task.node_id)
+    result = run("node", "drain", task.node_id)
     assert (
-        f"volume data stays on {task.node_id}: on another node, db will start with" in said.stderr
+        f"volume data stays on {task.node_id}: on another node, db will start with" in result.stderr
     )
-    assert said.exit_code == 0
+    assert result.exit_code == 0
 
 
 def _is(node: Node, hostname: str) -> bool:

@@ -18,16 +18,16 @@ from tests.client.fake_control import FakeControl
 
 
 def test_help_names_every_command() -> None:
-    said = CliRunner().invoke(app, ["--help"])
-    assert said.exit_code == 0
-    assert all(f"  {name} " in said.stdout for name in COMMANDS)
+    result = CliRunner().invoke(app, ["--help"])
+    assert result.exit_code == 0
+    assert all(f"  {name} " in result.stdout for name in COMMANDS)
 
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_command_has_help(name: str) -> None:
-    said = CliRunner().invoke(app, [name, "--help"])
-    assert said.exit_code == 0, said.output
-    assert said.stdout.startswith("Usage:")
+    result = CliRunner().invoke(app, [name, "--help"])
+    assert result.exit_code == 0, result.output
+    assert result.stdout.startswith("Usage:")
 
 
 def test_help_imports_neither_grpc_nor_rich() -> None:
@@ -60,7 +60,7 @@ def test_an_unknown_command_is_a_usage_error() -> None:
 
 
 @pytest.mark.parametrize(
-    ("typed", "meant"),
+    ("args", "suggestion"),
     [
         (["servce", "ls"], "Did you mean service?"),
         (["dscribe", "pod"], "Did you mean describe?"),
@@ -69,10 +69,10 @@ def test_an_unknown_command_is_a_usage_error() -> None:
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_an_unknown_command_suggests_the_right_one(typed: list[str], meant: str) -> None:
-    said = CliRunner().invoke(app, typed)
-    assert said.exit_code == 2
-    assert meant in said.stderr
+def test_an_unknown_command_suggests_the_right_one(args: list[str], suggestion: str) -> None:
+    result = CliRunner().invoke(app, args)
+    assert result.exit_code == 2
+    assert suggestion in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -97,10 +97,10 @@ def test_errors_set_their_exit_code(
 
 
 def test_an_error_is_one_message_and_a_hint(run: Run) -> None:
-    said = run("service", "inspect", "nothing")
-    assert said.stdout == ""
-    assert said.stderr == "error: no service is named 'nothing'\nhint: swarmpy service ls\n"
-    assert said.exit_code == 1
+    result = run("service", "inspect", "nothing")
+    assert result.stdout == ""
+    assert result.stderr == "error: no service is named 'nothing'\nhint: swarmpy service ls\n"
+    assert result.exit_code == 1
 
 
 def test_debug_mode_raises_the_error(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -112,7 +112,7 @@ def test_without_a_daemon_the_hint_suggests_init(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/none.sock")
-    said = CliRunner().invoke(app, ["node", "ls"])
-    assert said.exit_code == 1
-    assert said.stderr.startswith("error: no node daemon is listening at")
-    assert "hint: swarmpy init" in said.stderr
+    result = CliRunner().invoke(app, ["node", "ls"])
+    assert result.exit_code == 1
+    assert result.stderr.startswith("error: no node daemon is listening at")
+    assert "hint: swarmpy init" in result.stderr

@@ -43,14 +43,14 @@ def test_a_validation_error_is_reported_before_any_request(run: Run, control: Fa
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "expected"),
     [
         pytest.param(["-f", "{}/below/none.yaml"], "No such file", id="no file"),
         pytest.param(["-f", "https://a.example/b.yaml"], "curl -L", id="an address"),
         pytest.param(["-f", "{}", "-n", "a", "--set", "x"], "KEY=VALUE", id="no value"),
     ],
 )
-def test_unreadable_input_is_reported(run: Run, pods: Path, words: list[str], said: str) -> None:
-    done = run("apply", *(word.format(pods) for word in words))
+def test_unreadable_input_is_reported(run: Run, pods: Path, args: list[str], expected: str) -> None:
+    done = run("apply", *(word.format(pods) for word in args))
     assert done.exit_code == 2
-    assert said in done.output
+    assert expected in done.output

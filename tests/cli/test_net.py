@@ -26,9 +26,9 @@ def test_doctor_passes_when_every_pair_responds(run: Run, control: FakeControl) 
         NodeProbe(from_id=a, to_id=b, datagram_s=0.0012, stream_s=0.003),
         NodeProbe(from_id=b, to_id=a, datagram_s=0.0008, stream_s=0.002),
     ]
-    said = run("net", "doctor")
-    assert said.exit_code == 0
-    assert said.stdout == (
+    result = run("net", "doctor")
+    assert result.exit_code == 0
+    assert result.stdout == (
         "✔ 2 of 2 paths between nodes are healthy; the slowest response took 1.2 ms\n"
     )
 
@@ -39,15 +39,15 @@ def test_broken_paths_and_unresponsive_nodes_fail_the_command(
     a, b = ids(control)
     control.probes = [NodeProbe(from_id=a, to_id=b, stream_s=0.003)]
     control.silent_ids = [b]
-    said = run("net", "doctor")
-    assert said.exit_code == 1
-    assert "✘ alpha → beta: gossip is unreachable over UDP" in said.stdout
-    assert "✘ beta did not report its probe results" in said.stdout
-    assert "open the gossip port" in said.stdout
+    result = run("net", "doctor")
+    assert result.exit_code == 1
+    assert "✘ alpha → beta: gossip is unreachable over UDP" in result.stdout
+    assert "✘ beta did not report its probe results" in result.stdout
+    assert "open the gossip port" in result.stdout
 
 
 @pytest.mark.parametrize(
-    ("purpose", "said"),
+    ("purpose", "expected"),
     [
         ("api", "✘ alpha → beta: API port 10.0.0.2:4243: no answer\n  → open this TCP port"),
         (
@@ -65,7 +65,7 @@ def test_broken_paths_and_unresponsive_nodes_fail_the_command(
     ],
 )
 def test_a_blocked_port_is_reported(
-    run: Run, control: FakeControl, purpose: str, said: str
+    run: Run, control: FakeControl, purpose: str, expected: str
 ) -> None:
     a, b = ids(control)
     port = PortProbe(address="10.0.0.2:4243", purpose=purpose, error="no answer")
@@ -75,12 +75,12 @@ def test_a_blocked_port_is_reported(
     ]
     shown = run("net", "doctor")
     assert shown.exit_code == 1
-    assert said in shown.stdout
+    assert expected in shown.stdout
     assert "1 of 2 paths" in shown.stdout
 
 
 @pytest.mark.parametrize(
-    ("mtu_bytes", "code", "said"),
+    ("mtu_bytes", "code", "expected"),
     [
         (9000, 0, "✔ 2 of 2"),
         (1400, 0, "! alpha → beta: path MTU is 1400 bytes, 9000 elsewhere"),
@@ -88,7 +88,7 @@ def test_a_blocked_port_is_reported(
     ],
 )
 def test_a_low_mtu_is_noted_and_one_below_the_minimum_fails(
-    run: Run, control: FakeControl, mtu_bytes: int, code: int, said: str
+    run: Run, control: FakeControl, mtu_bytes: int, code: int, expected: str
 ) -> None:
     a, b = ids(control)
     control.probes = [
@@ -96,7 +96,7 @@ def test_a_low_mtu_is_noted_and_one_below_the_minimum_fails(
         NodeProbe(from_id=b, to_id=a, datagram_s=0.001, stream_s=0.001, mtu_bytes=9000),
     ]
     shown = run("net", "doctor")
-    assert (shown.exit_code, said in shown.stdout) == (code, True)
+    assert (shown.exit_code, expected in shown.stdout) == (code, True)
 
 
 def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: FakeControl) -> None:
@@ -114,7 +114,7 @@ def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: Fake
 
 
 @pytest.mark.parametrize(
-    ("port", "said"),
+    ("port", "expected"),
     [
         pytest.param(
             PortProbe(purpose="names", address="10.1.0.254:53", about="front", error="no answer"),
@@ -146,7 +146,7 @@ def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: Fake
     ],
 )
 def test_a_local_problem_is_reported_with_its_remedy(
-    run: Run, control: FakeControl, port: PortProbe, said: str
+    run: Run, control: FakeControl, port: PortProbe, expected: str
 ) -> None:
     _, b = ids(control)
     well = PortProbe(purpose="names", address="10.2.0.254:53", about="back", stream_s=0.001)
@@ -157,7 +157,7 @@ def test_a_local_problem_is_reported_with_its_remedy(
     control.probes[0].ports.append(port)
     shown = run("net", "doctor")
     assert shown.exit_code == 1
-    assert said in shown.stdout
+    assert expected in shown.stdout
     assert "✔ 0 of 0 paths" in shown.stdout
     assert "✘ 1 of 2 DNS" in shown.stdout
     assert run("net", "doctor", "--format", "json").exit_code == 1
@@ -174,10 +174,10 @@ def test_skipped_checks_are_noted_and_do_not_fail(run: Run, control: FakeControl
 def test_probes_are_available_as_json(run: Run, control: FakeControl) -> None:
     a, b = ids(control)
     control.probes = [NodeProbe(from_id=a, to_id=b)]
-    said = run("net", "doctor", "--format", "json")
-    assert said.exit_code == 1
+    result = run("net", "doctor", "--format", "json")
+    assert result.exit_code == 1
     nothing = {"ports": [], "mtu_bytes": 0, "untried": []}
-    assert json.loads(said.stdout) == [{"from_id": a, "to_id": b, **nothing}]
+    assert json.loads(result.stdout) == [{"from_id": a, "to_id": b, **nothing}]
 
 
 def test_node_ls_and_inspect_show_the_gossip_state(run: Run, control: FakeControl) -> None:

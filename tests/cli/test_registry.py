@@ -10,8 +10,8 @@ from tests.client.fake_control import FakeControl
 
 
 def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, control: FakeControl) -> None:
-    words = ("registry", "login", "r.example", "-u", "me", "--password-stdin")
-    done = run(*words, stdin="hush-4711\n")
+    args = ("registry", "login", "r.example", "-u", "me", "--password-stdin")
+    done = run(*args, stdin="hush-4711\n")
     assert done.exit_code == 0, done.output
     assert control.passwords == [b"hush-4711"]
     shown = [done, run("registry", "ls"), run("registry", "ls", "--format", "json")]
@@ -45,8 +45,8 @@ def test_keys_come_from_files_literals_and_env_files(
 
 
 def test_exactly_one_of_a_file_and_keys_is_required(run: Run) -> None:
-    for words in (("app",), ("app", "-", "--from-literal", "a=b")):
-        assert run("config", "create", *words, stdin="x").exit_code == 2
+    for args in (("app",), ("app", "-", "--from-literal", "a=b")):
+        assert run("config", "create", *args, stdin="x").exit_code == 2
 
 
 def test_image_device_and_logging_flags(run: Run, control: FakeControl) -> None:

@@ -20,8 +20,8 @@ def control():
 
 @pytest.mark.parametrize(("mode", "warns"), [("always", True), ("changed", True), ("never", False)])
 def test_a_deployment_warns_and_continues(run, control, mode, warns):
-    words = ("stack", "deploy", "-d", "-c", "-", "shop", "--resolve-image", mode)
-    done = run(*words, stdin="services: {web: {image: 'web:2'}}")
+    args = ("stack", "deploy", "-d", "-c", "-", "shop", "--resolve-image", mode)
+    done = run(*args, stdin="services: {web: {image: 'web:2'}}")
     assert done.exit_code == 0, done.output
     assert ("older version" in done.output) is warns
     assert "DeployStack" in control.calls

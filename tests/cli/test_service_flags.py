@@ -10,12 +10,12 @@ from tests.client.fake_control import FakeControl
 
 
 def test_tolerations_and_dependencies_are_added_and_removed(run: Run, control: FakeControl) -> None:
-    said = run(
+    result = run(
         "service", "create", "demo:1", "--toleration", "dedicated=db:no-schedule",
         "--toleration", "repair", "--depends-on", "db:healthy", "--depends-on", "hub",
         "--revisions-kept", "3", "-d",
     )  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     spec = only_spec(control)
     validate_service(spec)
     exact, any_of_key = spec.task.placement.tolerations
@@ -28,17 +28,17 @@ def test_tolerations_and_dependencies_are_added_and_removed(run: Run, control: F
     assert run("service", "update", "demo", *gone, "-d").exit_code == 0
     assert [one.key for one in only_spec(control).task.placement.tolerations] == ["dedicated"]
     assert [wait.service for wait in only_spec(control).depends_on] == ["hub"]
-    for words in (["--toleration", "a=b:never"], ["--depends-on", "db:ready"]):
-        assert run("service", "create", "demo", *words).exit_code == 2
+    for args in (["--toleration", "a=b:never"], ["--depends-on", "db:ready"]):
+        assert run("service", "create", "demo", *args).exit_code == 2
 
 
 def test_autoscale_flags(run: Run, control: FakeControl) -> None:
-    said = run(
+    result = run(
         "service", "create", "demo:1", "--autoscale-max", "9", "--autoscale-cpu", "70%",
         "--autoscale-tolerance", "5%", "--autoscale-down-window", "0s",
         "--reserve-cpu", "0.5", "--detach",
     )  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     scale = only_spec(control).autoscale
     assert (scale.min_replicas, scale.max_replicas, scale.cpu_ratio) == (1, 9, 0.7)
     assert (scale.tolerance, scale.HasField("scale_down_window_s")) == (0.05, True)

@@ -15,9 +15,9 @@ from tests.client.specs import web
 
 
 def test_create_waits_and_reports_progress(run: Run, control: FakeControl) -> None:
-    said = run("service", "create", "demo:1", "--name", "web", "--replicas", "3")
-    assert said.exit_code == 0, said.output
-    first, *_, last = said.stdout.splitlines()
+    result = run("service", "create", "demo:1", "--name", "web", "--replicas", "3")
+    assert result.exit_code == 0, result.output
+    first, *_, last = result.stdout.splitlines()
     [service] = control.rows["services"].values()
     assert first == f"{service.id} web"
     assert last == "✔ web: 3 of 3 tasks running"
@@ -28,13 +28,13 @@ def test_create_warns_about_a_port_that_a_node_cannot_listen_on(
 ) -> None:
     beta = next(node for node in control.rows["nodes"].values() if "beta" in str(node))
     beta.status.closed_ports.add(port=8080, reason="address already in use")
-    said = run("service", "create", "demo:1", "--name", "web", "--publish", "8080:80")
-    assert said.exit_code == 0, said.output
-    assert "port 8080/tcp does not answer on beta: address already in use" in said.stderr
+    result = run("service", "create", "demo:1", "--name", "web", "--publish", "8080:80")
+    assert result.exit_code == 0, result.output
+    assert "port 8080/tcp does not answer on beta: address already in use" in result.stderr
 
 
 def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
-    said = run(
+    result = run(
         "service", "create", "registry:5000/team/web:2", "-e", "A=1", "-e", "B=x=y",
         "-l", "tier=front",
         "-p", "8080:80", "-p", "53:53/udp", "--mount", "data:/data", "--network", "back:api",
@@ -47,7 +47,7 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
         "--container-restart", "always",
         "--stop-grace-period", "1m", "--detach", "--", "serve", "--port", "80",
     )  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     spec = only_spec(control)
     container = spec.task.containers[0]
     assert spec.name == "web"
@@ -91,9 +91,9 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
 def test_an_invalid_flag_changes_nothing(
     run: Run, control: FakeControl, flags: list[str], hint: str
 ) -> None:
-    said = run("service", "create", "demo", *flags)
-    assert said.exit_code == 2
-    assert hint in said.stderr
+    result = run("service", "create", "demo", *flags)
+    assert result.exit_code == 2
+    assert hint in result.stderr
     assert not control.rows["services"]
 
 
@@ -110,15 +110,15 @@ def test_an_invalid_flag_changes_nothing(
 def test_a_service_that_does_not_converge_reports_the_reason_and_exit_code(
     run: Run, fate: str, flags: list[str], code: int, message: str
 ) -> None:
-    said = run("service", "create", "demo", "-l", f"fake={fate}", "--timeout", "300ms", *flags)
-    assert said.exit_code == code, said.output
-    assert message in said.stderr
-    assert "hint: " in said.stderr
+    result = run("service", "create", "demo", "-l", f"fake={fate}", "--timeout", "300ms", *flags)
+    assert result.exit_code == code, result.output
+    assert message in result.stderr
+    assert "hint: " in result.stderr
 
 
 def test_the_reason_is_printed_while_it_waits(run: Run) -> None:
-    said = run("service", "create", "demo", "-l", "fake=preparing", "--timeout", "200ms")
-    assert "demo: 0/1 running, demo.1 preparing: pulling the image" in said.stdout
+    result = run("service", "create", "demo", "-l", "fake=preparing", "--timeout", "200ms")
+    assert "demo: 0/1 running, demo.1 preparing: pulling the image" in result.stdout
 
 
 def test_detach_does_not_wait(run: Run, control: FakeControl) -> None:
@@ -141,9 +141,9 @@ def test_update_changes_what_is_given_and_nothing_else(run: Run, control: FakeCo
         "80:80",
         "-d",
     )
-    said = run("service", "update", "web", "--image", "demo:2", "-e", "A=9", "--env-rm", "B",
+    result = run("service", "update", "web", "--image", "demo:2", "-e", "A=9", "--env-rm", "B",
                "-p", "81:80")  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     spec = only_spec(control)
     assert spec.task.containers[0].image == "demo:2"
     assert dict(spec.task.containers[0].environment) == {"A": "9"}
@@ -171,13 +171,13 @@ def test_logs_are_merged_and_an_unresponsive_node_causes_a_warning(
     run: Run, control: FakeControl
 ) -> None:
     control.store_service(web(replicas=2))
-    said = run("service", "logs", "web", "-t")
-    assert said.exit_code == 0
-    assert said.stdout.splitlines() == [
+    result = run("service", "logs", "web", "-t")
+    assert result.exit_code == 0
+    assert result.stdout.splitlines() == [
         "web.1@beta | 1970-01-01T00:00:00.001Z hello 1",
         "web.2@alpha | 1970-01-01T00:00:00.002Z hello 2",
     ]
-    assert said.stderr == "warning: beta does not answer: its lines are missing\n"
+    assert result.stderr == "warning: beta does not answer: its lines are missing\n"
     assert run("service", "logs", "web", "--raw", "-n", "1").stdout == "hello 2\n"
 
 
@@ -185,10 +185,10 @@ def test_logs_accept_docker_flags(run: Run, control: FakeControl) -> None:
     service = control.store_service(web(replicas=1))
     [task] = control.tasks_of(service)
     habits = ["--no-trunc", "--no-task-ids", "--details", "--tail", "all"]
-    said = run("service", "logs", "web", *habits, "--since", "2026-01-02T13:23:37Z")
-    assert said.stdout == "web.1@beta | hello 1\n"
-    said = run("service", "logs", "web", "--no-resolve")
-    assert said.stdout == f"{task.id}@{task.node_id} | hello 1\n"
+    result = run("service", "logs", "web", *habits, "--since", "2026-01-02T13:23:37Z")
+    assert result.stdout == "web.1@beta | hello 1\n"
+    result = run("service", "logs", "web", "--no-resolve")
+    assert result.stdout == f"{task.id}@{task.node_id} | hello 1\n"
     assert run("service", "logs", "web", "--tail", "few").exit_code == 2
     assert run("service", "logs", "web", "--since", "yester-day").exit_code == 2
 
@@ -196,10 +196,10 @@ def test_logs_accept_docker_flags(run: Run, control: FakeControl) -> None:
 def test_deploy_reports_changes_and_waits(run: Run, tmp_path: Path) -> None:
     manifest = tmp_path / "shop.yaml"
     manifest.write_text("services:\n  web:\n    image: demo\n    deploy: {replicas: 2}\n")
-    said = run("stack", "deploy", "-c", str(manifest), "shop")
-    assert said.exit_code == 0, said.output
-    assert "created   service shop_web" in said.stdout.splitlines()
-    assert said.stdout.splitlines()[-1] == "✔ shop_web: 2 of 2 tasks running"
+    result = run("stack", "deploy", "-c", str(manifest), "shop")
+    assert result.exit_code == 0, result.output
+    assert "created   service shop_web" in result.stdout.splitlines()
+    assert result.stdout.splitlines()[-1] == "✔ shop_web: 2 of 2 tasks running"
     assert run("stack", "rm", "shop").exit_code == 0
 
 
@@ -208,9 +208,9 @@ def test_an_invalid_manifest_reports_every_error_with_its_position(
 ) -> None:
     manifest = tmp_path / "shop.yaml"
     manifest.write_text("services:\n  web:\n    image: demo\n    prots: []\n    imagine: x\n")
-    said = run("stack", "deploy", "-c", str(manifest), "shop")
-    assert said.exit_code == 2
-    faults = [line for line in said.stderr.splitlines() if line.startswith("error: ")]
+    result = run("stack", "deploy", "-c", str(manifest), "shop")
+    assert result.exit_code == 2
+    faults = [line for line in result.stderr.splitlines() if line.startswith("error: ")]
     assert len(faults) == 2
     assert all(f"{manifest}:" in fault for fault in faults)
 
@@ -235,8 +235,8 @@ def test_events_are_listed(run: Run) -> None:
 
 def test_exec_forwards_output_and_exit_code(run: Run, control: FakeControl) -> None:
     control.store_service(web(replicas=1))
-    said = run("task", "exec", "web.1", "ls", "-l")
-    assert (said.stdout, said.exit_code) == ("ls -l\n", 0)
+    result = run("task", "exec", "web.1", "ls", "-l")
+    assert (result.stdout, result.exit_code) == ("ls -l\n", 0)
     assert run("task", "exec", "web.1", "false").exit_code == 3
     assert run("task", "exec", "web.1", "--", "ls").stdout == "ls\n"
 
@@ -245,18 +245,18 @@ def test_exec_allocates_no_tty_when_stdin_is_not_a_terminal(
     run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An engine closes a TTY's output when its input ends, so the command would hang."""
-    monkeypatch.setattr("swarmpy.cli.output.terminal.typed", lambda: None)
+    monkeypatch.setattr("swarmpy.cli.output.terminal.read_stdin", lambda: None)
     control.store_service(web(replicas=1))
-    said = run("task", "exec", "-it", "web.1", "ls")
-    assert (said.stdout, said.exit_code) == ("ls\n", 0)
-    assert said.stderr == "warning: stdin is not a terminal, so no TTY is allocated\n"
+    result = run("task", "exec", "-it", "web.1", "ls")
+    assert (result.stdout, result.exit_code) == ("ls\n", 0)
+    assert result.stderr == "warning: stdin is not a terminal, so no TTY is allocated\n"
 
 
 def test_scale_requires_service_equals_replicas(run: Run) -> None:
-    for words in (["web", "3"], ["web=three"], ["web=-1"]):
-        said = run("service", "scale", *words)
-        assert said.exit_code == 2
-        assert "expected SERVICE=REPLICAS, such as web=3" in said.stderr
+    for args in (["web", "3"], ["web=three"], ["web=-1"]):
+        result = run("service", "scale", *args)
+        assert result.exit_code == 2
+        assert "expected SERVICE=REPLICAS, such as web=3" in result.stderr
 
 
 def test_specs_built_from_flags_pass_validation(run: Run, control: FakeControl) -> None:
@@ -307,11 +307,11 @@ def test_all_at_once_is_preserved_when_the_order_changes(run: Run, control: Fake
 
 
 def test_budgets_are_counts_or_percentages(run: Run, control: FakeControl) -> None:
-    said = run(
+    result = run(
         "service", "create", "demo:1", "--update-max-surge", "25%", "--update-max-unavailable", "0",
         "--update-progress-deadline", "5m", "--detach",
     )  # fmt: skip
-    assert said.exit_code == 0, said.output
+    assert result.exit_code == 0, result.output
     update = only_spec(control).update
     assert (update.max_surge.ratio, update.max_unavailable.WhichOneof("budget")) == (0.25, "count")
     assert update.progress_deadline_s == 300

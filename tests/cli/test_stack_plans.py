@@ -24,16 +24,16 @@ def manifest(tmp_path: Path) -> str:
     return str(path)
 
 
-@pytest.mark.parametrize("words", [("plan",), ("deploy", "--dry-run")], ids=["plan", "dry run"])
+@pytest.mark.parametrize("args", [("plan",), ("deploy", "--dry-run")], ids=["plan", "dry run"])
 def test_plan_exits_with_2_when_something_would_change(
-    run: Run, control: FakeControl, manifest: str, words: tuple[str, ...]
+    run: Run, control: FakeControl, manifest: str, args: tuple[str, ...]
 ) -> None:
     control.planned = api.DeployStackResponse(changes=[UPDATED], index=7, forecasts=[FORECAST])
-    said = run("stack", *words, "-c", manifest, "shop")
-    assert said.exit_code == 2
-    assert "~ service shop_web\n    image: web:1 -> web:2" in said.output
-    assert "2 replaced, 1 started (a 1, b 1); 1 pending: no room" in said.output
-    assert "--check-index 7" in said.output
+    result = run("stack", *args, "-c", manifest, "shop")
+    assert result.exit_code == 2
+    assert "~ service shop_web\n    image: web:1 -> web:2" in result.output
+    assert "2 replaced, 1 started (a 1, b 1); 1 pending: no room" in result.output
+    assert "--check-index 7" in result.output
 
 
 def test_diff_exits_with_0_when_nothing_would_change(run: Run, manifest: str) -> None:
@@ -67,7 +67,7 @@ def test_config_merges_files_without_a_swarm(
     more.write_text("services: {web: {environment: {A: '1'}}}")
     monkeypatch.setenv("TAG", "7")
     monkeypatch.setenv("SWARMPY_HOST", f"unix://{tmp_path}/none.sock")
-    said = run("stack", "config", "-c", str(base), "-c", str(more), "shop")
-    assert said.exit_code == 0, said.output
-    assert "image: web:7" in said.stdout
-    assert "A: '1'" in said.stdout
+    result = run("stack", "config", "-c", str(base), "-c", str(more), "shop")
+    assert result.exit_code == 0, result.output
+    assert "image: web:7" in result.stdout
+    assert "A: '1'" in result.stdout

@@ -22,7 +22,7 @@ from swarmpy.errors import TaskRefused
 PIECE_BYTES = 32 * 1024
 
 
-async def typed() -> AsyncIterator[bytes]:
+async def read_stdin() -> AsyncIterator[bytes]:
     """Yield chunks of stdin until EOF. Runs on the event loop that iterates it."""
     descriptor = sys.stdin.fileno()
     while data := await _read(descriptor):
@@ -79,7 +79,7 @@ def run_inside(
         render.warn("stdin is not a terminal, so no TTY is allocated")
         tty = False
     with raw_terminal(tty and interactive):
-        stdin = typed() if interactive else None
+        stdin = read_stdin() if interactive else None
         for output in client.exec(task, argv, stdin=stdin, tty=tty, container=container):
             for data, stream in ((output.stdout, sys.stdout), (output.stderr, sys.stderr)):
                 if data:
