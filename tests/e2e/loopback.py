@@ -218,7 +218,14 @@ class LoopbackSwarm:
 
     def _listens(self, number: int) -> bool:
         done = self.swarmpy(number, "node", "ls", code=None)
-        return "no node daemon answers" not in done.stderr and "nobody answers" not in done.stderr
+        # The last two are the wording of the released CLI, which upgrade tests run.
+        errors = (
+            "no node daemon is listening",
+            "cannot connect to",
+            "no node daemon answers",
+            "nobody answers",
+        )
+        return not any(error in done.stderr for error in errors)
 
     def _environment(self, **more: str) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if name[:8] != "SWARMPY_"}

@@ -239,7 +239,7 @@ def test_rolling_update_replaces_what_is_well_and_undoes_what_is_not(
     done = deploy(swarm, stack, EXAMPLES / file, bad, HELLO_IMAGE="swarmpy/hello:1")
 
     assert done.returncode == 4, done.stdout + done.stderr
-    assert "failed and was undone" in done.stderr
+    assert "failed and was rolled back" in done.stderr
     assert len(swarm.tasks("rolling_web")) == 4
     pages = [node.get(8083) for node in swarm.nodes for _ in range(10)]
     assert all("version 2" in page for page in pages)

@@ -99,12 +99,12 @@ def test_a_node_whose_gossip_hangs_is_named_and_stays_up(swarm: LoopbackSwarm) -
         return [word for line in lines for word in line.split() if word in {"alive", "dead"}]
 
     until(lambda: column() == ["alive"] * 3, 20, "all know each other")
-    assert "6 of 6 ways" in swarm.swarmpy(1, "net", "doctor").stdout
+    assert "6 of 6 paths" in swarm.swarmpy(1, "net", "doctor").stdout
     with stopped(gossip_of(swarm, 3)):
         until(lambda: column().count("dead") == 1, 20, "the others call it dead")
         said = swarm.swarmpy(1, "net", "doctor", code=1).stdout
-        assert "n1 → n3: nothing arrives" in said
-        assert "n2 → n3: nothing arrives" in said
+        assert "n1 → n3: gossip is unreachable over UDP and TCP" in said
+        assert "n2 → n3: gossip is unreachable over UDP and TCP" in said
         states = [row["status"]["state"] for row in swarm.json(1, "node", "ls")]
         assert states == ["ready"] * 3
     until(lambda: column() == ["alive"] * 3, 20, "it is back")
@@ -135,10 +135,10 @@ def test_who_leaves_is_known_to_have_left_at_once_and_who_is_removed_is_forgotte
     )
     assert "n3" not in gossip()
     until(lambda: "gossip_keys_changed" in events(swarm, 1), 40, "the keys change")
-    assert "2 of 2 ways" in swarm.swarmpy(1, "net", "doctor").stdout
+    assert "2 of 2 paths" in swarm.swarmpy(1, "net", "doctor").stdout
     swarm.swarmpy(1, "cluster", "update", "--gossip-profile", "lan")
     until(lambda: events(swarm, 2).count("gossip_started") == 2, 20, "it takes another pace")
-    until(lambda: "2 of 2 ways" in doctor(swarm, 1), 20, "all know each other again")
+    until(lambda: "2 of 2 paths" in doctor(swarm, 1), 20, "all know each other again")
     assert gossip() == {"n1": "alive", "n2": "alive"}
 
 

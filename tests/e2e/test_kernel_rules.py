@@ -228,7 +228,7 @@ def test_net_doctor_names_what_containers_and_clients_miss(cluster: Cluster) -> 
         ailing.exec("iptables", "-t", table, "-D", chain, *what, "-j", "DROP")
     said = cluster.swarmpy(first, "net", "doctor").stdout
     assert "✘" not in said
-    assert "names, services and published ports answer" in said
+    assert "DNS, service and published port checks passed" in said
 
 
 def test_no_replica_is_asked_much_less_than_others(cluster: Cluster) -> None:

@@ -34,7 +34,7 @@ def test_a_passphrase_and_the_unlock_key_are_asked_for_in_turn(swarm: LoopbackSw
     wrong = swarm.swarmpy(1, "unlock", stdin="close sesame\n", code=1)
     assert "not the one of this node" in wrong.stderr
     half = swarm.swarmpy(1, "unlock", stdin="open sesame\n", code=2)
-    assert "no unlock key of the swarm was given" in half.stderr
+    assert "no swarm unlock key was given" in half.stderr
     assert "this manager is locked" in swarm.swarmpy(1, "config", "ls", code=1).stderr
     swarm.swarmpy(1, "unlock", stdin=found.group())
     assert "motd" in swarm.swarmpy(1, "config", "ls").stdout

@@ -187,7 +187,7 @@ def test_a_backup_becomes_the_same_swarm_in_an_empty_directory(swarm: LoopbackSw
     key = recovery_key(swarm.swarmpy(2, "backup", str(file)).stdout)
     assert places_of(CANARY, swarm.root) == []
     assert file.stat().st_mode & 0o777 == 0o600
-    assert "exists already" in swarm.swarmpy(2, "backup", str(file), code=6).stderr
+    assert "already exists" in swarm.swarmpy(2, "backup", str(file), code=6).stderr
     swarm.kill(1, 2, 3)
     restore = ("restore", str(file), *swarm.flags(4))
     other = RECOVERY_KEY.shown(RECOVERY_KEY.create(random.Random(1)))
@@ -223,7 +223,7 @@ def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> N
     swarm.swarmpy(1, "backup", str(file), stdin=wrong, code=1)
     assert not file.exists()
     said = swarm.swarmpy(1, "backup", str(file), "--passphrase", stdin=f"{key}\nopen sesame\n")
-    assert "from the files of this manager" in said.stdout
+    assert "from this manager's local files" in said.stdout
     swarm.stop(1)
     try:
         restore = ("restore", str(file), *swarm.flags(4))
@@ -261,7 +261,7 @@ def test_one_manager_goes_on_when_two_of_three_are_lost(
         wrong = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
         assert "does not open" in swarm.swarmpy(1, *force, stdin=wrong, code=1).stderr
     said = swarm.swarmpy(1, *force, stdin=key)
-    assert "the only one now" in said.stdout
+    assert "now the only manager" in said.stdout
     try:
         assert objects(swarm, 1) == before
         swarm.swarmpy(1, "config", "create", "later", "-", stdin="x")

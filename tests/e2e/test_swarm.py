@@ -124,7 +124,9 @@ def tasks_of_a_node_whose_engine_died_run_elsewhere(
     before = containers(node)
     node.kill_engine()
     until(
-        lambda: "(engine silent)" in cluster.swarmpy(first, "node", "ls").stdout, 10, "it says so"
+        lambda: "(engine unresponsive)" in cluster.swarmpy(first, "node", "ls").stdout,
+        10,
+        "it says so",
     )
     assert cluster.node_states(first)[node.address] == "ready", "an engine may start again"
     away = {node.address, cut_off.address}
