@@ -915,7 +915,7 @@ class ServedReport(_message.Message):
 
     @_builtins.property
     def durations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """how many took so long: buckets of core/http/served.py"""
+        """how many took so long: buckets of core/routes/stats.py"""
 
     def __init__(
         self,

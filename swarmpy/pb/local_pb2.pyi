@@ -124,7 +124,7 @@ class NodeCondition(_message.Message):
     REMEDY_FIELD_NUMBER: _builtins.int
     NEEDS_OPERATOR_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
-    """one CamelCase word, listed in docs/recovery.md"""
+    """one CamelCase word, listed in docs/operations/recovery.md"""
     message: _builtins.str
     remedy: _builtins.str
     needs_operator: _builtins.bool

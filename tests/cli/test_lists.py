@@ -1,4 +1,4 @@
-"""Every list speaks table, JSON, YAML and ids; a table in a pipe is never cut."""
+"""Every list supports table, JSON, YAML and ID output. Piped tables are never truncated."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ LISTS = [
 
 
 @pytest.fixture
-def stocked(run: Run, control: FakeControl) -> Run:
+def populated(run: Run, control: FakeControl) -> Run:
     """Run against a swarm that has one of everything."""
     run("token", "create")
     run("config", "create", "motd", "-", stdin="hello")
@@ -48,21 +48,21 @@ def stocked(run: Run, control: FakeControl) -> Run:
     return run
 
 
-@pytest.mark.parametrize("words", LISTS, ids=" ".join)
-def test_lists_in_every_format(stocked: Run, words: list[str]) -> None:
-    table = stocked(*words)
+@pytest.mark.parametrize("args", LISTS, ids=" ".join)
+def test_lists_in_every_format(populated: Run, args: list[str]) -> None:
+    table = populated(*args)
     assert table.exit_code == 0, table.output
     assert len(table.stdout.splitlines()) >= 2
-    as_json = json.loads(stocked(*words, "--format", "json").stdout)
-    as_yaml = yaml.safe_load(stocked(*words, "--format", "yaml").stdout)
+    as_json = json.loads(populated(*args, "--format", "json").stdout)
+    as_yaml = yaml.safe_load(populated(*args, "--format", "yaml").stdout)
     assert as_json == as_yaml
     assert len(as_json) >= 1
-    ids = stocked(*words, "-q").stdout.splitlines()
+    ids = populated(*args, "-q").stdout.splitlines()
     assert len(ids) == len(as_json)
 
 
-def test_node_ls_marks_the_leader(stocked: Run) -> None:
-    lines = stocked("node", "ls").stdout.splitlines()
+def test_node_ls_marks_the_leader(populated: Run) -> None:
+    lines = populated("node", "ls").stdout.splitlines()
     assert lines[0].split() == [
         "ID", "HOSTNAME", "STATE", "GOSSIP", "AVAILABILITY", "ROLE", "ADDRESS", "ENGINE", "AGE"
     ]  # fmt: skip
@@ -71,68 +71,68 @@ def test_node_ls_marks_the_leader(stocked: Run) -> None:
     assert "beta" in lines[2]
 
 
-def test_json_keeps_numbers_and_says_enums_in_words(stocked: Run) -> None:
-    services = json.loads(stocked("service", "ls", "--format", "json").stdout)
+def test_json_keeps_numbers_and_uses_enum_names(populated: Run) -> None:
+    services = json.loads(populated("service", "ls", "--format", "json").stdout)
     service = next(one for one in services if one["spec"]["name"] == "web")
     assert service["spec"]["replicated"]["replicas"] == 1
     assert (service["running"], service["wanted"]) == (1, 1)
-    [task] = json.loads(stocked("task", "ls", "--format", "json").stdout)
+    [task] = json.loads(populated("task", "ls", "--format", "json").stdout)
     assert task["status"]["state"] == "running"
 
 
-def test_a_secret_is_listed_without_its_content(stocked: Run) -> None:
-    assert "hush" not in stocked("secret", "ls", "--format", "json").stdout
+def test_a_secret_is_listed_without_its_content(populated: Run) -> None:
+    assert "hush" not in populated("secret", "ls", "--format", "json").stdout
 
 
-def test_service_ps_groups_what_a_task_replaced_under_it(
-    stocked: Run, control: FakeControl
+def test_service_ps_groups_replaced_tasks_under_their_successor(
+    populated: Run, control: FakeControl
 ) -> None:
-    stocked("service", "update", "web", "--image", "newer", "--detach")
-    lines = stocked("service", "ps", "web").stdout.splitlines()
+    populated("service", "update", "web", "--image", "newer", "--detach")
+    lines = populated("service", "ps", "web").stdout.splitlines()
     assert lines[1].startswith("web.1 ")
     assert "newer" in lines[1]
     assert lines[2].startswith("  \\_ web.1 ")
     assert "shutdown" in lines[2]
-    assert stocked("stack", "ps", "shop").stdout.splitlines() == lines
+    assert populated("stack", "ps", "shop").stdout.splitlines() == lines
 
 
-def test_service_ps_says_why_a_task_waits(stocked: Run) -> None:
-    stocked("service", "create", "demo", "--name", "big", "-l",
+def test_service_ps_shows_why_a_task_is_pending(populated: Run) -> None:
+    populated("service", "create", "demo", "--name", "big", "-l",
             "fake=pending: needs 64.0 cpus", "--detach")  # fmt: skip
-    assert "needs 64.0 cpus" in stocked("service", "ps", "big").stdout
+    assert "needs 64.0 cpus" in populated("service", "ps", "big").stdout
 
 
-def test_of_a_task_whose_node_is_down_it_says_so(stocked: Run, control: FakeControl) -> None:
+def test_service_ps_marks_tasks_on_a_down_node(populated: Run, control: FakeControl) -> None:
     for node in control.rows["nodes"].values():
         node.status.state = NODE_STATE_DOWN
-    assert "is down: this is what it said last" in stocked("service", "ps", "web").stdout
+    assert "is down; showing the last reported state" in populated("service", "ps", "web").stdout
 
 
-def test_a_paused_update_is_seen_in_lists(stocked: Run, control: FakeControl) -> None:
-    assert stocked("service", "pause", "web").exit_code == 0
-    assert "1/1 (updates paused)" in stocked("service", "ls").stdout
-    assert "older version" not in stocked("service", "ps", "web").stdout
+def test_lists_show_a_paused_update(populated: Run, control: FakeControl) -> None:
+    assert populated("service", "pause", "web").exit_code == 0
+    assert "1/1 (updates paused)" in populated("service", "ls").stdout
+    assert "outdated" not in populated("service", "ps", "web").stdout
     control.find("services", "web").spec_version += 1
-    why = "of an older version: somebody paused its updates"
-    assert why in stocked("service", "ps", "web").stdout
+    why = "outdated: somebody paused its updates"
+    assert why in populated("service", "ps", "web").stdout
 
 
-def test_no_colour_without_a_terminal(stocked: Run) -> None:
-    assert "\x1b" not in stocked("node", "ls").stdout
+def test_no_colour_without_a_terminal(populated: Run) -> None:
+    assert "\x1b" not in populated("node", "ls").stdout
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [["node", "inspect", "alpha"], ["service", "inspect", "web"], ["task", "inspect", "web.1"]],
     ids=" ".join,
 )
-def test_inspect_prints_yaml_or_json(stocked: Run, words: list[str]) -> None:
-    as_yaml: dict[str, Any] = yaml.safe_load(stocked(*words).stdout)
-    assert as_yaml == json.loads(stocked(*words, "--format", "json").stdout)
+def test_inspect_prints_yaml_or_json(populated: Run, args: list[str]) -> None:
+    as_yaml: dict[str, Any] = yaml.safe_load(populated(*args).stdout)
+    assert as_yaml == json.loads(populated(*args, "--format", "json").stdout)
     assert as_yaml["id"]
 
 
-def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl) -> None:
+def test_network_inspect_shows_attached_tasks(populated: Run, control: FakeControl) -> None:
     network = next(row for row in control.rows["networks"].values() if row.spec.name == "back")
     node = next(iter(control.rows["nodes"].values()))
     node.description.encryption = "WireGuard in the kernel"
@@ -141,7 +141,7 @@ def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl
     task.addresses.add(network_id=network.id, address="10.128.0.7/24")
     network.subnet = "10.128.0.0/24"
     node.description.subnets.add(subnet="10.128.0.0/20", interface="eth0")
-    shown = yaml.safe_load(stocked("network", "inspect", "back").stdout)
+    shown = yaml.safe_load(populated("network", "inspect", "back").stdout)
     [attached] = shown["attached"]
     assert attached == {
         "task": task.id,
@@ -155,7 +155,7 @@ def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl
     ]
 
 
-def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
+def test_network_create_applies_flags_and_inspect_shows_them(run: Run) -> None:
     made = run("network", "create", "lan", "--opt", "mtu=1400", "-o", "encrypted=false")
     assert made.exit_code == 0, made.output
     shown = yaml.safe_load(run("network", "inspect", "lan").stdout)
@@ -163,7 +163,7 @@ def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
     assert shown["attached"] == []
     by_id = run("network", "inspect", made.stdout.strip()[:6])
     assert yaml.safe_load(by_id.stdout) == shown
-    assert "no network has a name or an id" in run("network", "inspect", "nowhere").output
+    assert "no network has a name or an ID" in run("network", "inspect", "nowhere").output
     assert run("network", "create", "six", "--subnet", "fd00:5::/64", "--ipv6").exit_code == 0
     six = yaml.safe_load(run("network", "inspect", "six").stdout)["spec"]
     assert (six["ipv6"], six["ipv6_subnet"], six["subnet"]) == (True, "fd00:5::/64", "")
@@ -172,7 +172,7 @@ def test_a_network_is_made_as_asked_and_shown_whole(run: Run) -> None:
     assert "expected encrypted=true|false" in run("network", "create", "x", "-o", "fast=1").output
 
 
-def test_networks_are_made_with_docker_s_words(run: Run) -> None:
+def test_network_create_accepts_docker_options(run: Run) -> None:
     mtu = "com.docker.network.driver.mtu=1300"
     assert run("net", "create", "wan", "-d", "overlay", "-o", "encrypted", "-o", mtu).exit_code == 0
     wan = yaml.safe_load(run("net", "inspect", "wan").stdout)["spec"]

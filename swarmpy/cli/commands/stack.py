@@ -1,7 +1,13 @@
-"""`swarmpy stack`: a manifest, deployed and removed as a whole."""
+"""`swarmpy stack`: deploys, plans, rolls back and removes stacks.
+
+`plan` and `diff` exit with 0 if nothing would change, 2 if something would change, and 1 on any
+error, so that scripts can distinguish the three.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -9,8 +15,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.service import show_services
-from swarmpy.cli.commands.stack_plans import app as plans
-from swarmpy.cli.commands.stack_plans import plan
 from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
 from swarmpy.cli.flags.stack import (
@@ -23,43 +27,59 @@ from swarmpy.cli.flags.stack import (
 )
 from swarmpy.cli.lazy import noun
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import word
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.core.container.images import has_registry, use
+from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.manifest.export.stack import written_stack
 from swarmpy.manifest.load import LoadedStack
-from swarmpy.pb.control_pb2 import StackSummary
+from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.runtime.docker.build import build_image
 
-app = noun("Stacks. STACK is a name.")
-app.registered_commands.extend(plans.registered_commands)
+app = noun("Manage stacks.\n\nSTACK is the name of a stack.")
+
+
+CHANGES = 2
+"""Exit code of a plan that would change something."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeployFlags(WaitFlags):
-    """How a manifest is deployed, if it is."""
+    """Flags of `stack deploy`."""
 
     reason: ReasonOption = ""
     check_index: Annotated[
-        int, typer.Option(metavar="N", help="Refuse when the stack's index is no longer that.")
+        int,
+        typer.Option(
+            metavar="N",
+            help="Fail unless the stack's index still equals N, as printed by swarmpy stack plan.",
+        ),
     ] = 0
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="As swarmpy stack plan.")] = False
+    dry_run: Annotated[
+        bool,
+        typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
+    ] = False
     resolve_image: ResolveImageOption = "always"
     prune: Annotated[bool, typer.Option("--prune", hidden=True)] = False
-    """Asked for by habit: what a manifest no longer names always goes."""
+    """Accepted for Docker compatibility: objects missing from the manifest are always removed."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
-    """Likewise: nodes use what `swarmpy registry login` keeps."""
-    no_build: Annotated[bool, typer.Option("--no-build", help="Use the images that there are.")] = (
-        False
-    )
+    """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
+    no_build: Annotated[
+        bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
+    ] = False
 
 
 def _build(loaded: LoadedStack) -> None:
-    """Make the images that a manifest says how to make, and have its containers run them."""
+    """Build the manifest's images and update its containers to use the results."""
     for build in loaded.builds:
         use(loaded.spec, build.image, build_image(build))
         if not has_registry(build.image):
-            render.warn(f"{build.image} is only on this machine's engine: no registry is named")
+            render.warn(f"{build.image} names no registry, so it exists only on this host's engine")
 
 
 @app.command("deploy")
@@ -71,7 +91,10 @@ def deploy(
     *,
     flags: DeployFlags,
 ) -> None:
-    """Make a stack what its manifest says, all at once, and wait until it runs."""
+    """Deploy a new stack or update an existing stack.
+
+    All changes are applied atomically. The command then waits for the services to converge.
+    """
     if flags.dry_run:
         plan(name, files, profiles, flags.resolve_image)
         return
@@ -101,7 +124,7 @@ _COLUMNS: Columns[StackSummary] = {
 @app.command("ls")
 @with_flags
 def ls(flags: ListFlags) -> None:
-    """List the stacks."""
+    """List stacks."""
     with SyncClient.connect() as client:
         stacks = client.stacks()
     render.listing(stacks, _COLUMNS, lambda one: one.stack.name, flags)
@@ -113,7 +136,7 @@ def ps(
     stack: StackArgument,
     flags: ListFlags,
 ) -> None:
-    """List a stack's tasks by service and slot, with what they replaced."""
+    """List the tasks in a stack, including replaced tasks."""
     with SyncClient.connect() as client:
         show_tasks(client, client.tasks(stack=stack, ended=True), flags)
 
@@ -121,7 +144,7 @@ def ps(
 @app.command("services")
 @with_flags
 def services(stack: StackArgument, flags: ListFlags) -> None:
-    """List a stack's services."""
+    """List the services in a stack."""
     with SyncClient.connect() as client:
         answer = client.services(stack=stack)
     show_services(answer, flags)
@@ -133,12 +156,13 @@ def rm(
     stacks: Annotated[list[str], typer.Argument(metavar="STACK...")],
     flags: WaitFlags,
     volumes: Annotated[
-        bool, typer.Option("--volumes", help="Lose the data in their volumes, too.")
+        bool, typer.Option("--volumes", help="Also delete the stacks' volumes and their data.")
     ] = False,
 ) -> None:
-    """Stop and forget stacks with all that belongs to them but their data.
+    """Remove one or more stacks.
 
-    When it returns, they can be deployed anew.
+    Volume data is kept by default. Unless --detach is given, the stacks can be deployed again when
+    the command returns.
     """
     with SyncClient.connect() as client:
         for stack in stacks:
@@ -146,3 +170,198 @@ def rm(
             render.say(stack)
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
+
+
+@app.command("plan")
+def plan(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Show what a deployment would change.
+
+    The plan includes the tasks that would be replaced and the nodes that would run them.
+
+    Exit codes: 0 no changes, 2 changes, 1 error.
+    """
+    with _errors_are_1():
+        loaded = load(files, name, profiles)
+        with SyncClient.connect() as client:
+            answer = _plan(client, loaded.spec, resolve_image)
+    differs = show_changes(answer.changes)
+    for one in answer.forecasts:
+        render.say(f"tasks of {one.service}: {_in_words(one)}")
+    if differs:
+        index = answer.index
+        render.say(
+            f"index {index}: to apply exactly this plan, use stack deploy --check-index {index}"
+        )
+    _end(differs=differs)
+
+
+@app.command("diff")
+def diff(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    resolve_image: ResolveImageOption = "always",
+) -> None:
+    """Show how a stack differs from a manifest.
+
+    Without -c, the stack is compared with its last deployed revision.
+
+    Exit codes: 0 no differences, 2 differences, 1 error.
+    """
+    with _errors_are_1(), SyncClient.connect() as client:
+        if files or not name:
+            answer = _plan(client, load(files, name, profiles).spec, resolve_image)
+        else:
+            answer = client.return_stack(name, _last(client, name).number, dry_run=True)
+    _end(differs=show_changes(answer.changes))
+
+
+def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
+    apply_mode(spec, resolve_image)
+    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
+
+
+_REVISION_COLUMNS: Columns[StackRevision] = {
+    "REVISION": lambda row: str(row.number),
+    "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
+    "REASON": lambda row: row.reason,
+    "AGE": lambda row: time.age(row.created_at_ms),
+    "BY": lambda row: row.deployed_by,
+    "OUTCOME": lambda row: word(RevisionOutcome.DESCRIPTOR, row.outcome),
+    "MESSAGE": lambda row: row.outcome_message,
+}
+
+
+@app.command("history")
+@with_flags
+def history(stack: StackArgument, flags: ListFlags) -> None:
+    """List the revisions of a stack and their outcomes, oldest first."""
+    with SyncClient.connect() as client:
+        revisions = client.stack_revisions(stack)
+    render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+
+
+@app.command("export")
+def export(
+    stack: StackArgument,
+    revision: Annotated[
+        int,
+        typer.Option(metavar="REVISION", min=0, help="Revision to export. Default: the latest."),
+    ] = 0,
+) -> None:
+    """Export a deployed stack as a Compose file. Secret data is not included."""
+    with SyncClient.connect() as client:
+        rows = {row.number: row for row in client.stack_revisions(stack)}
+        found = rows.get(revision) if revision else _last(client, stack)
+        if found is None:
+            remedy = f"swarmpy stack history {stack}"
+            raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
+        for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
+            held = client.config(row_id).spec
+            config.data = held.data
+            config.entries.update(held.entries)
+    _print(found.spec)
+
+
+@app.command("config")
+def config(
+    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+) -> None:
+    """Print the final Compose file, after merging and interpolation."""
+    _print(load(files, name, profiles).spec)
+
+
+def _print(spec: StackSpec) -> None:
+    text, missing = written_stack(spec)
+    render.say(text.rstrip())
+    for secret in spec.secrets:
+        render.warn(
+            f"the data of secret {secret.name} is omitted; put it in the file that the "
+            "secret refers to"
+        )
+    for field in missing:
+        render.warn(f"{field} cannot be expressed in a Compose file")
+
+
+@app.command("rollback")
+@with_flags
+def rollback(
+    stack: StackArgument,
+    to: Annotated[
+        int,
+        typer.Option(
+            "--to",
+            metavar="REVISION",
+            min=0,
+            help="Revision to roll back to. Default: the last successful one.",
+        ),
+    ] = 0,
+    reason: ReasonOption = "",
+    *,
+    flags: WaitFlags,
+) -> None:
+    """Roll back a stack to an earlier revision.
+
+    Configs and secrets are rolled back too. The command waits for the services to converge.
+    """
+    with SyncClient.connect() as client:
+        number = to or _last_good(client, stack)
+        answer = client.return_stack(stack, number, reason=reason or f"back to {number}")
+        render.say(f"rolling back {stack} to revision {number}")
+        show_changes(answer.changes)
+        wait(client, answer, flags)
+
+
+def _last_good(client: SyncClient, stack: str) -> int:
+    target = client.last_good_revision(stack)
+    if target.outcome == REVISION_OUTCOME_UNKNOWN:
+        render.warn(
+            f"revision {target.number} was deployed by an older version of swarmpy, which did not "
+            "record whether it succeeded"
+        )
+    return target.number
+
+
+def _last(client: SyncClient, stack: str) -> StackRevision:
+    """Return the stack's latest revision. Raises NotFound."""
+    revisions = client.stack_revisions(stack)
+    if not revisions:
+        raise NotFound(
+            f"stack {stack!r} has no revisions",
+            remedy="deploy a manifest: swarmpy stack deploy -c FILE",
+        )
+    return revisions[-1]
+
+
+@contextmanager
+def _errors_are_1() -> Iterator[None]:
+    """Exit with 1 on every error, because exit code 2 means "changes" for these commands."""
+    try:
+        yield
+    except SwarmPyError as error:
+        render.fail(error.message, error.remedy)
+        raise typer.Exit(1) from error
+
+
+def _in_words(one: TaskForecast) -> str:
+    """Return "2 replaced, 1 started (node1 2, node2 1)", and why other tasks would be pending."""
+    counts = (("replaced", one.replaced), ("started", one.started), ("stopped", one.stopped))
+    words = ", ".join(f"{count} {what}" for what, count in counts if count)
+    nodes = ", ".join(f"{name} {count}" for name, count in sorted(one.nodes.items()))
+    waiting = one.replaced + one.started - sum(one.nodes.values())
+    return (
+        words
+        + (f" ({nodes})" if nodes else "")
+        + (f"; {waiting} pending: {one.reason}" if waiting else "")
+    )
+
+
+def _end(*, differs: bool) -> None:
+    if differs:
+        raise typer.Exit(CHANGES)
+    render.say("nothing would change")
