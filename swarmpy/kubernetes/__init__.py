@@ -1,1 +1,1 @@
-"""Other people's words for what SwarmPy holds."""
+"""Kubernetes compatibility: manifest decoding, object encoding and the REST API."""

@@ -1,4 +1,4 @@
-"""The file by which kubectl and its like find a swarm, and show who asks.
+"""Builds the kubeconfig file that Kubernetes clients use to reach and authenticate to a swarm.
 
 Source: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 """
@@ -13,12 +13,12 @@ from swarmpy.security.names import MANAGER_NAME
 from swarmpy.security.node_identity import NodeIdentity
 
 PORT = 6443
-"""Where managers answer, unless they were told otherwise."""
+"""The default port of the managers' Kubernetes API."""
 CLUSTER = "swarm"
 
 
 def kubeconfig(manager: str, user: str, namespace: str, identity: NodeIdentity) -> Object:
-    """Return what the file says. `manager` is the address of one: any of them answers for all."""
+    """Return the kubeconfig document. `manager` is the address of any manager."""
     cluster = {
         "server": f"https://{join_address(manager, PORT)}",
         "tls-server-name": MANAGER_NAME,

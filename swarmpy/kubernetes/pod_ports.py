@@ -1,4 +1,4 @@
-"""Opens TCP connections to a pod's ports through the managers, so that any machine can use them."""
+"""Opens TCP connections to a pod's ports through the managers, so that any host can use them."""
 
 from __future__ import annotations
 
@@ -77,12 +77,12 @@ class PodPorts:
             async with asyncio.timeout(CONNECT_S):
                 return await asyncio.open_connection(self._host, node_port(self._task, port))
         except OSError as error:
-            raise Unavailable(f"port {port}: {error.strerror or 'no answer'}") from error
+            raise Unavailable(f"port {port}: {error.strerror or 'timed out'}") from error
 
 
 @asynccontextmanager
 async def pod_ports(client: Client, pod: Object, task: Task) -> AsyncIterator[PodPorts]:
-    """Provide a pod's ports. Connections that are still open end with the block."""
+    """Provide access to a pod's ports. Open connections are closed when the block exits."""
     async with TaskGroup() as group:
         ports = PodPorts(client, pod, task, group)
         yield ports

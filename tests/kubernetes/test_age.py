@@ -26,5 +26,5 @@ M, H, D, Y = 60, 3600, 86_400, 365 * 86_400
         (9 * Y + D, "9y"),
     ],
 )
-def test_a_length_of_time_has_at_most_two_units(length_s: float, text: str) -> None:
+def test_a_duration_has_at_most_two_units(length_s: float, text: str) -> None:
     assert span(length_s) == text

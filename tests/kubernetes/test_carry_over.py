@@ -1,4 +1,4 @@
-"""Only what was changed in a picture reaches the thing itself."""
+"""The three-way merge copies only the edited fields to the stored spec."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarmpy.pb.types_pb2 import UpdateConfig
 
 
 def picture() -> ServiceSpec:
-    """What Kubernetes shows of it."""
+    """Return the part of the spec that its Kubernetes form shows."""
     container = ContainerSpec(name="a", image="a:1", environment={"X": "1"})
     return ServiceSpec(
         name="web",
@@ -25,7 +25,7 @@ def picture() -> ServiceSpec:
 
 
 def whole() -> ServiceSpec:
-    """What there is beside it."""
+    """Return the stored spec, which has additional fields."""
     spec = picture()
     spec.labels["other"] = "kept"
     spec.task.containers[0].stop_signal = "SIGINT"
@@ -60,7 +60,9 @@ def _update(spec: ServiceSpec) -> None:
 
 
 @pytest.mark.parametrize("change", [_image, _variable, _size, _kept, _update])
-def test_a_change_reaches_it_and_the_rest_stays(change: Callable[[ServiceSpec], None]) -> None:
+def test_a_change_is_applied_and_other_fields_are_kept(
+    change: Callable[[ServiceSpec], None],
+) -> None:
     after, wanted, stored = picture(), whole(), whole()
     change(after)
     change(wanted)
@@ -68,14 +70,14 @@ def test_a_change_reaches_it_and_the_rest_stays(change: Callable[[ServiceSpec], 
     assert stored == wanted
 
 
-def test_what_the_picture_does_not_show_is_not_taken_away() -> None:
+def test_fields_missing_from_the_kubernetes_form_are_kept() -> None:
     after, stored = picture(), whole()
     _labels(after)
     carry_over(picture(), after, stored)
     assert dict(stored.labels) == {"other": "kept"}
 
 
-def test_another_number_of_containers_takes_the_place_of_those_that_were() -> None:
+def test_a_list_of_different_length_replaces_the_stored_list() -> None:
     after, stored = picture(), whole()
     after.task.containers.add(name="b", image="b:1")
     carry_over(picture(), after, stored)
@@ -83,7 +85,7 @@ def test_another_number_of_containers_takes_the_place_of_those_that_were() -> No
 
 
 @given(before=st.dictionaries(st.text(), st.text()), after=st.dictionaries(st.text(), st.text()))
-def test_where_the_picture_is_all_there_is_it_becomes_what_it_was_changed_to(
+def test_a_spec_without_hidden_fields_becomes_the_edited_spec(
     before: dict[str, str], after: dict[str, str]
 ) -> None:
     stored = ServiceSpec(labels=before)

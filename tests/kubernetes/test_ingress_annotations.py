@@ -1,4 +1,4 @@
-"""An Ingress that is printed asks for all that its routes do, or cannot be applied."""
+"""An encoded Ingress expresses everything that its routes do, or else cannot be applied."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ def printed(routes: list[RouteSpec]) -> str:
     return "\n---\n".join(json.dumps(one) for one in ingresses(Swarm(picture)))
 
 
-def test_all_that_a_manifest_says_is_said_again() -> None:
+def test_routes_survive_an_encode_and_decode_round_trip() -> None:
     routes = routes_of((CASES / "traffic.yaml").read_text())
     assert routes_of(printed(routes)) == routes
 
 
-def test_what_no_ingress_says_is_not_lost_by_applying_it() -> None:
+def test_an_ingress_that_would_drop_a_route_feature_is_rejected() -> None:
     routes = routes_of((CASES / "traffic.yaml").read_text(), with_passwords=True)
-    with pytest.raises(InvalidManifest, match="basic_auth, which an Ingress cannot say"):
+    with pytest.raises(InvalidManifest, match="basic_auth, which an Ingress cannot express"):
         routes_of(printed(routes))
 
 
-def test_an_ingress_goes_without_the_secret_of_its_passwords_and_does_not_come_without() -> None:
+def test_the_auth_secret_is_needed_to_apply_an_ingress_but_not_to_delete_it() -> None:
     start = "nginx.ingress.kubernetes.io/auth"
     annotations = {f"{start}-type": "basic", f"{start}-secret": "users"}
     ingress = {

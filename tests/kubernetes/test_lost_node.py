@@ -1,4 +1,4 @@
-"""What Kubernetes' clients see of pods on a node that is down: nobody knows how they are."""
+"""Kubernetes clients see the state of pods on a down node as unknown."""
 
 from __future__ import annotations
 
@@ -23,9 +23,7 @@ from swarmpy.testing import builders
 
 
 def swarm(state: TaskState.ValueType = TASK_STATE_RUNNING) -> Swarm:
-    """Return one with an agent on each of two nodes; the second, which is down, has it in
-    `state`.
-    """
+    """Return a view with a task on each of two nodes. The second is down, its task in `state`."""
     agent = builders.service(spec=builders.service_spec("agent", replicas=None))
     rows: list[Any] = [agent, builders.node("n1"), builders.node("n2", state=NODE_STATE_DOWN)]
     for node_id, its in (("n1", TASK_STATE_RUNNING), ("n2", state)):
@@ -43,25 +41,27 @@ def shown(pod: Object) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize(
-    ("state", "said"),
+    ("state", "expected"),
     [
         (TASK_STATE_RUNNING, ("0/1", "Unknown")),
         (TASK_STATE_PENDING, ("0/1", "Pending")),
         (TASK_STATE_COMPLETE, ("0/1", "Completed")),
     ],
-    ids=["ran", "was to run", "had ended"],
+    ids=["running", "pending", "completed"],
 )
-def test_a_pod_on_a_node_that_is_down(state: TaskState.ValueType, said: tuple[str, str]) -> None:
-    assert [shown(pod) for pod in pods(swarm(state))] == [("1/1", "Running"), said]
+def test_a_pod_on_a_node_that_is_down(
+    state: TaskState.ValueType, expected: tuple[str, str]
+) -> None:
+    assert [shown(pod) for pod in pods(swarm(state))] == [("1/1", "Running"), expected]
 
 
-def test_its_conditions_are_unknown_too() -> None:
+def test_the_pod_conditions_are_unknown() -> None:
     _, lost = pods(swarm())
     conditions = {one["type"]: one["status"] for one in lost["status"]["conditions"]}
     assert conditions == {"PodScheduled": "True", "ContainersReady": "Unknown", "Ready": "Unknown"}
     assert lost["status"]["reason"] == "NodeLost"
 
 
-def test_a_daemon_set_does_not_count_it_as_ready() -> None:
+def test_a_daemon_set_does_not_count_the_pod_as_ready() -> None:
     (status,) = (one["status"] for one in daemon_sets(swarm()))
     assert (status["desiredNumberScheduled"], status["numberReady"]) == (2, 1)

@@ -72,7 +72,9 @@ WEB = {"containers": [{"name": "web", "image": "a", "env": [{"name": "A", "value
         ("json", {"a/b": 1}, [{"op": "remove", "path": "/a~1b"}], {}),
     ],
 )
-def test_a_patch_changes_what_it_names(kind: str, before: Any, patch: Any, after: Any) -> None:
+def test_a_patch_changes_only_the_fields_it_names(
+    kind: str, before: Any, patch: Any, after: Any
+) -> None:
     assert PATCHES[kind](before, patch) == after
 
 
@@ -87,7 +89,7 @@ def test_a_patch_changes_what_it_names(kind: str, before: Any, patch: Any, after
         {},
     ],
 )
-def test_operations_that_do_not_fit_are_refused(operations: Any) -> None:
+def test_invalid_json_patch_operations_are_rejected(operations: Any) -> None:
     with pytest.raises(InvalidInput, match="cannot be applied"):
         PATCHES["json"]({"a": 1}, operations)
 
@@ -103,6 +105,6 @@ ANYTHING: st.SearchStrategy[Any] = st.recursive(
 
 
 @given(kind=st.sampled_from(sorted(PATCHES)), before=ANYTHING, patch=ANYTHING)
-def test_no_patch_breaks_anything(kind: str, before: Any, patch: Any) -> None:
+def test_an_arbitrary_patch_raises_only_invalid_input(kind: str, before: Any, patch: Any) -> None:
     with contextlib.suppress(InvalidInput):
         PATCHES[kind](before, patch)

@@ -1,4 +1,4 @@
-"""What `get -o yaml` prints is a manifest, and means what is there."""
+"""The output of `get -o yaml` is a valid manifest for the same object."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ def objects() -> list[Object]:
 
 
 @pytest.mark.parametrize(
-    "one", objects(), ids=lambda one: f"{one['kind']}-{one['metadata']['name']}"
+    "obj", objects(), ids=lambda obj: f"{obj['kind']}-{obj['metadata']['name']}"
 )
-def test_an_object_is_a_manifest_of_itself(one: Object) -> None:
-    [read] = load_objects([("it", json.dumps(one))]).asked.objects
-    assert (read.name, read.kind.partition(".")[0]) == (
-        one["metadata"]["name"],
-        one["kind"].lower(),
+def test_an_encoded_object_decodes_to_the_same_kind_and_name(obj: Object) -> None:
+    [decoded] = load_objects([("it", json.dumps(obj))]).asked.objects
+    assert (decoded.name, decoded.kind.partition(".")[0]) == (
+        obj["metadata"]["name"],
+        obj["kind"].lower(),
     )
 
 
-def test_gpus_are_limits_reserved_of_a_node() -> None:
+def test_gpu_limits_become_node_reservations() -> None:
     asked = {
         "containers": [{"name": "a", "image": "b", "resources": {"limits": {"nvidia.com/gpu": 2}}}]
     }
@@ -46,7 +46,7 @@ def test_gpus_are_limits_reserved_of_a_node() -> None:
     assert shown["resources"] == {"limits": {"nvidia.com/gpu": "2"}}
 
 
-def test_ports_of_sctp_stay_so() -> None:
+def test_sctp_ports_round_trip() -> None:
     port = {"name": "s1ap", "containerPort": 36412, "protocol": "SCTP"}
     asked = {"containers": [{"name": "a", "image": "b", "ports": [port]}]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": asked}

@@ -1,4 +1,4 @@
-"""Objects are what Kubernetes' own client takes for such: it checks what must be there."""
+"""Encoded objects pass the required-field checks of the official Kubernetes client."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from swarmpy.kubernetes.encode.kinds import KINDS
 from tests.cli.kubectl.sample import sample_picture
 
 WITHOUT_CONTENT = "Secret"
-"""Its keys are there and what they hold is not: nobody shall write that back as nothing."""
+"""Its values are null, so that a client cannot write them back as empty strings."""
 MODELS = {"Event": "CoreV1Event", "HorizontalPodAutoscaler": "V2HorizontalPodAutoscaler"}
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=[kind.plural for kind in KINDS])
-def test_every_object_has_what_it_must(kind: Kind) -> None:
+def test_every_object_has_its_required_fields(kind: Kind) -> None:
     model = getattr(models, MODELS.get(kind.name, f"V1{kind.name}"))
     for one in kind.objects(Swarm(sample_picture())):
         if kind.name == WITHOUT_CONTENT:

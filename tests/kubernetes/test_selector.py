@@ -9,7 +9,7 @@ LABELS = {"app": "web", "tier": "front", "example.com/gpu": ""}
 
 
 @pytest.mark.parametrize(
-    ("typed", "fits"),
+    ("selector", "matches"),
     [
         ("", True),
         ("app=web", True),
@@ -29,18 +29,18 @@ LABELS = {"app": "web", "tier": "front", "example.com/gpu": ""}
         ("nothing=", False),
     ],
 )
-def test_a_label_selector_is_read_as_kubectl_does(typed: str, fits: bool) -> None:
-    assert label_selector(typed)(LABELS) is fits
+def test_a_label_selector_is_parsed_as_in_kubectl(selector: str, matches: bool) -> None:
+    assert label_selector(selector)(LABELS) is matches
 
 
-@pytest.mark.parametrize("typed", ["app=web=x", "a b", "x in y", "=web", "(a)"])
-def test_what_is_no_label_selector_is_refused(typed: str) -> None:
-    with pytest.raises(InvalidInput, match="no label selector"):
-        label_selector(typed)
+@pytest.mark.parametrize("selector", ["app=web=x", "a b", "x in y", "=web", "(a)"])
+def test_an_invalid_label_selector_is_rejected(selector: str) -> None:
+    with pytest.raises(InvalidInput, match="invalid label selector"):
+        label_selector(selector)
 
 
 @pytest.mark.parametrize(
-    ("typed", "fits"),
+    ("selector", "matches"),
     [
         ("status.phase=Running", True),
         ("status.phase==Running,metadata.name=a", True),
@@ -49,9 +49,9 @@ def test_what_is_no_label_selector_is_refused(typed: str) -> None:
         ("spec.nodeName!=", False),
     ],
 )
-def test_a_field_selector_compares_text(typed: str, fits: bool) -> None:
+def test_a_field_selector_compares_text(selector: str, matches: bool) -> None:
     pod = {"metadata": {"name": "a"}, "status": {"phase": "Running"}}
-    assert field_selector(typed)(pod) is fits
+    assert field_selector(selector)(pod) is matches
 
 
 def test_a_field_selector_without_a_value_is_refused() -> None:

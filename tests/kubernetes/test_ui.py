@@ -11,7 +11,7 @@ from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.ui.files import FILES, ROOT, file_of
 
 
-def test_every_kind_is_on_the_page_once_and_where_the_page_looks() -> None:
+def test_every_kind_is_listed_once_with_a_valid_api_path() -> None:
     kinds = json.loads(bytes(file_of(f"{ROOT}kinds").body))
     assert len(kinds) == len(KINDS)
     for one in kinds:
@@ -19,7 +19,7 @@ def test_every_kind_is_on_the_page_once_and_where_the_page_looks() -> None:
         assert (place.kind.plural, place.kind.has_namespace) == (one["plural"], one["namespaced"])
 
 
-def test_nothing_comes_from_elsewhere_and_nothing_is_run_that_is_no_file_of_ours() -> None:
+def test_the_page_has_no_external_resources_or_inline_code() -> None:
     for name in FILES:
         answer = file_of(ROOT + name)
         assert "default-src 'none'" in answer.headers["content-security-policy"]
@@ -27,7 +27,7 @@ def test_nothing_comes_from_elsewhere_and_nothing_is_run_that_is_no_file_of_ours
         assert not re.search(r"https?://|innerHTML|eval\(| on\w+=| style=", text), name
 
 
-def test_other_files_are_not_given() -> None:
+def test_other_files_are_not_served() -> None:
     for name in ("files.py", "../kinds.py", "nothing"):
         with pytest.raises(NotFound):
             file_of(ROOT + name)

@@ -1,1 +1,1 @@
-"""Kubernetes' REST API over one client of ours: for kubectl itself, helm, and their like."""
+"""The Kubernetes REST API, implemented on a SwarmPy client, for kubectl, helm and other tools."""

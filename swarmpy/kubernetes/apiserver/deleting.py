@@ -24,7 +24,7 @@ HAS_DEPENDENTS = frozenset(
 async def delete(
     client: Client, place: Place, wanted: Wanted, options: DeleteOptions
 ) -> tuple[list[Object], list[str]]:
-    """Start deleting the named object, or all that are `wanted`. Return them, and any warnings.
+    """Start deleting the named object or all selected objects. Return them and any warnings.
 
     A collection is checked completely before its first object is deleted.
 

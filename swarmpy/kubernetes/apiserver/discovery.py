@@ -1,4 +1,4 @@
-"""What there is: groups, versions and kinds. Clients ask for this first.
+"""The discovery endpoints: API groups, versions and resources, which clients request first.
 
 Source: https://kubernetes.io/docs/concepts/overview/kubernetes-api/
 """
@@ -30,18 +30,18 @@ PARTS: Mapping[str, Mapping[str, Sequence[str]]] = {
     "replicationcontrollers": SCALE,
     "statefulsets": SCALE,
 }
-"""What may be asked for of single objects."""
+"""Resource -> subresource -> supported verbs."""
 OF_PARTS = {
     "eviction": {"group": "policy", "version": "v1", "kind": "Eviction"},
     "scale": {"group": "autoscaling", "version": "v1", "kind": "Scale"},
 }
-"""Parts that are objects of another kind."""
+"""Subresources whose kind differs from that of their parent."""
 KUBERNETES = "33"
-"""The minor version whose API this is; clients refuse to speak to much older ones."""
+"""The Kubernetes minor version that this API reports. Clients reject much older servers."""
 
 
 def versions() -> list[str]:
-    """Return every group and version, those that are present before those of old."""
+    """Return all group versions, current ones before deprecated ones."""
     present = [kind.api_version for kind in KINDS]
     old = [version for kind in KINDS for version in versions_of(kind)]
     others = [review.version for review in REVIEWS]
@@ -49,7 +49,7 @@ def versions() -> list[str]:
 
 
 def answer(path: str) -> dict[str, Any] | None:
-    """Return what a path above those of objects says; None for one of objects, or of nothing."""
+    """Return the discovery document for a path, or None if it is not a discovery path."""
     found: dict[str, Any]
     match path.strip("/").split("/"):
         case ["api"]:
@@ -99,7 +99,7 @@ def _resources(version: str) -> Iterator[dict[str, Any]]:
         yield {
             **_resource(kind.plural, kind.name, has_namespace=kind.has_namespace, verbs=verbs),
             "singularName": kind.name.lower(),
-            # Once only: kubectl warns of a word that means two things.
+            # Only in the current version: kubectl warns about ambiguous short names.
             **({"shortNames": kind.short} if is_present and kind.short else {}),
             **({"categories": ["all"]} if is_present and kind.in_all else {}),
         }
@@ -120,10 +120,10 @@ def _resource(name: str, kind: str, *, has_namespace: bool, verbs: Sequence[str]
 
 
 def _schema(path: str) -> dict[str, Any]:
-    """Return an OpenAPI document for "apis/apps/v1", and for "" where there are such.
+    """Return the OpenAPI document for a path such as "apis/apps/v1", or the index for "".
 
-    All that they say of a kind is that this side checks what is written: kubectl then leaves it to
-    the server, and lets people ask for dry runs.
+    The documents only declare the dryRun and fieldValidation parameters. With these, kubectl leaves
+    validation to the server and allows server-side dry runs.
     """
     version = path.partition("/")[2]
     if not version:

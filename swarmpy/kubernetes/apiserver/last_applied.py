@@ -1,8 +1,8 @@
-"""What `kubectl apply` wrote last: it takes away what that said and a new manifest does not.
+"""The last-applied-configuration annotation, which `kubectl apply` uses to find removed fields.
 
-Kubernetes keeps the text beside each object. Here it is made from the object, as everything that it
-says was asked for; a text that led to the object as it still is, is given back as it came, so that
-kubectl finds nothing to change.
+Kubernetes stores the annotation with each object. Here it is derived from the object, because every
+remaining field was requested by a client. If the object has not changed since the last apply, the
+original text is returned instead, so that kubectl finds nothing to patch.
 
 Source: https://kubernetes.io/docs/tasks/manage-kubernetes-objects/declarative-config/
 """
@@ -19,7 +19,7 @@ from swarmpy.kubernetes.encode.cluster import Object
 ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 REMEMBERED = 1_000
 NOT_ASKED_FOR = frozenset({"clusterIP", "clusterIPs", "nodePort", "replicas", "status"})
-"""What the swarm chose, or keeps as it is where a manifest leaves it open."""
+"""Fields that the swarm assigns, or leaves unchanged when a manifest omits them."""
 DEFAULTS: Mapping[str, Any] = {
     "imagePullPolicy": "IfNotPresent",
     "progressDeadlineSeconds": 600,
@@ -31,19 +31,19 @@ DEFAULTS: Mapping[str, Any] = {
     },
     "terminationGracePeriodSeconds": 30,
 }
-"""What is so, too, when nobody says it."""
+"""Default values, which are omitted from the derived annotation."""
 NAMED = ("name", "namespace")
-"""Labels and notes stay until somebody takes them away by name: others write them, too."""
+"""Labels and annotations are omitted so that apply keeps those that other clients set."""
 
 
 class LastApplied:
-    """Remembers what was applied lately, and what it led to."""
+    """Caches recently applied configurations and the objects that resulted from them."""
 
     def __init__(self) -> None:
         self._texts: OrderedDict[str, tuple[str, str]] = OrderedDict()
 
     def note(self, one: Object, asked: Object) -> None:
-        """Remember what made an object what it is."""
+        """Record the annotation of `submitted` as the configuration that produced `obj`."""
         text = (asked.get("metadata", {}).get("annotations") or {}).get(ANNOTATION)
         uid = one["metadata"].get("uid")
         if not text or not uid:
@@ -54,7 +54,7 @@ class LastApplied:
             self._texts.popitem(last=False)
 
     def shown(self, one: Object) -> Object:
-        """Return an object with the annotation that kubectl looks for."""
+        """Return a copy of the object with the last-applied-configuration annotation."""
         manifest = _as_manifest(one)
         text, led_to = self._texts.get(one["metadata"]["uid"], ("", ""))
         about = one["metadata"]

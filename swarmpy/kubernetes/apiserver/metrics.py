@@ -1,4 +1,4 @@
-"""What pods and nodes use now, as `kubectl top` asks for it. Nodes measure it for each answer.
+"""The resource metrics API used by `kubectl top`. Nodes measure usage on each request.
 
 Source: https://kubernetes.io/docs/reference/external-api/metrics.v1beta1/
 """
@@ -17,16 +17,16 @@ from swarmpy.pb.control_pb2 import TaskUse
 VERSION = "metrics.k8s.io/v1beta1"
 PATH = f"/apis/{VERSION}/"
 WINDOW = "2s"
-"""Over how long it is measured."""
+"""The duration of one measurement."""
 
 
 def measured_place(path: str) -> Place:
-    """Return where the pods or nodes are whose use is asked for below `PATH`. Raises NotFound."""
+    """Return the pods or nodes that a path below `PATH` refers to. Raises NotFound."""
     return place_of("/api/v1/" + path.removeprefix(PATH))
 
 
 async def uses_of(client: Client, place: Place, objects: Iterable[Object], now_s: float) -> Object:
-    """Return what each of these uses, or the one that is named; without what is not measured."""
+    """Return the metrics of the objects, or of the named one. Unmeasured objects are omitted."""
     by_id: Mapping[str, TaskUse] = {use.task_id: use for use in await client.measure_tasks()}
     if place.kind.name == "Node":
         by_id = await _of_nodes(client, by_id)
@@ -49,7 +49,7 @@ async def uses_of(client: Client, place: Place, objects: Iterable[Object], now_s
 
 
 async def _of_nodes(client: Client, by_task: Mapping[str, TaskUse]) -> Mapping[str, TaskUse]:
-    """Return what the tasks of each node use together."""
+    """Return the total usage of each node's tasks."""
     found: defaultdict[str, TaskUse] = defaultdict(TaskUse)
     for row in (await client.nodes()).nodes:
         found[row.id].task_id = ""

@@ -62,7 +62,7 @@ class Preconditions:
 
 @dataclass(frozen=True, slots=True)
 class WriteOptions:
-    """`fieldManager` and `force` are absent: field ownership is not tracked, so none conflicts."""
+    """`fieldManager` and `force` are absent: field ownership is not tracked."""
 
     dry_run: bool = False
     unknown_fields: UnknownFields = UnknownFields.REJECT

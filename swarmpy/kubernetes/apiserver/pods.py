@@ -1,6 +1,7 @@
-"""What a pod says, and commands inside it, over a WebSocket.
+"""Pod subresources: logs over HTTP, and exec, attach and port-forward over a WebSocket.
 
-Source: Kubernetes, apimachinery, util/remotecommand: the first byte of each message is its channel.
+The first byte of each WebSocket message is its channel.
+Source: Kubernetes, apimachinery, util/remotecommand.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ STDIN, STDOUT, STDERR, STATUS, CLOSED = 0, 1, 2, 3, 255
 async def said(
     client: Client, pod: Object, asked: Mapping[str, str], now_s: float
 ) -> AsyncIterator[bytes]:
-    """Yield the lines of a container, as `kubectl logs` asks for them."""
+    """Yield a container's log lines, according to the query parameters of `kubectl logs`."""
     since_s = number(asked, "sinceSeconds", 0)
     lines = client.logs(
         pod["metadata"]["uid"],
@@ -52,7 +53,7 @@ def _moment(at_ms: int) -> bytes:
 async def inside(
     client: Client, place: Place, pod: Object
 ) -> Callable[[WebSocket], Awaitable[None]]:
-    """Return what serves whoever wants to take part in a pod. Raises PermissionDenied."""
+    """Return the WebSocket handler for a pod subresource. Raises PermissionDenied."""
     if place.part != "portforward":
         return partial(run, client, pod)
     await require(client, place, "create")
@@ -60,7 +61,7 @@ async def inside(
 
 
 async def run(client: Client, pod: Object, socket: WebSocket) -> None:
-    """Run a command in a container for whoever is at the other end."""
+    """Run a command in a container and relay its streams over the WebSocket."""
     asked = socket.query_params
     protocol = next(one for one in PROTOCOLS if one in socket.scope["subprotocols"])
     await socket.accept(protocol)
@@ -71,7 +72,7 @@ async def run(client: Client, pod: Object, socket: WebSocket) -> None:
         tty=asked.get("tty") == "true",
         container=asked.get("container", ""),
     )
-    status = failure(500, "InternalError", "the command did not end")
+    status = failure(500, "InternalError", "the command did not report an exit code")
     try:
         async with aclosing(outputs) as answers:
             async for output in answers:
@@ -91,7 +92,7 @@ async def run(client: Client, pod: Object, socket: WebSocket) -> None:
 
 
 async def _typed(socket: WebSocket) -> AsyncIterator[bytes]:
-    """Yield what comes on the channel of stdin, until it is closed."""
+    """Yield data from the stdin channel until it is closed."""
     while (message := await socket.receive())["type"] == "websocket.receive":
         data = message.get("bytes") or (message.get("text") or "").encode()
         if data[:1] == bytes([CLOSED]):

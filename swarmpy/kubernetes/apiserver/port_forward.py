@@ -1,9 +1,10 @@
-"""Lets programs elsewhere reach a pod's ports over a WebSocket, in two manners.
+"""Serves the two WebSocket port-forward protocols.
 
-kubectl tunnels SPDY through it: two streams for each connection, one of them for what went wrong.
-Client libraries open one WebSocket for a connection, on which two channels stand for each port.
+kubectl tunnels SPDY through the WebSocket, with a data stream and an error stream per connection.
+Client libraries open one WebSocket per connection, with two channels per port.
 
-Source: https://github.com/kubernetes/enhancements/tree/master/keps/sig-api-machinery/4006-transition-spdy-to-websockets
+Source:
+https://github.com/kubernetes/enhancements/tree/master/keps/sig-api-machinery/4006-transition-spdy-to-websockets
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSoc
 
 
 async def forward(ports: PodPorts, socket: WebSocket) -> None:
-    """Serve until the other end hangs up."""
+    """Serve until the client disconnects."""
     if TUNNEL in socket.scope["subprotocols"]:
         await socket.accept(TUNNEL)
         await _Tunnel(ports, socket).run()
@@ -55,7 +56,7 @@ async def _pour(reader: asyncio.StreamReader, send: Callable[[bytes], Awaitable[
 
 
 async def _channels(ports: PodPorts, socket: WebSocket) -> None:
-    """Serve one connection to each port that is asked for, until the pod has ended all of them."""
+    """Serve one connection per requested port, until the pod has closed all of them."""
     asked = socket.query_params.getlist("ports")
     numbers = [int(text) for one in asked for text in one.split(",") if text.isdecimal()]
     for channel in range(2 * len(numbers)):
@@ -63,7 +64,7 @@ async def _channels(ports: PodPorts, socket: WebSocket) -> None:
     ends: list[Ends] = []
     try:
         for number in numbers:
-            ends.append(await ports.connect(number))  # noqa: PERF401  each is closed in the end
+            ends.append(await ports.connect(number))  # noqa: PERF401  closed below
     except SwarmPyError as error:
         await socket.send_bytes(bytes([2 * len(ends) + 1]) + error.message.encode())
     else:
@@ -75,18 +76,18 @@ async def _channels(ports: PodPorts, socket: WebSocket) -> None:
 
 
 async def _until_one_hangs_up(ends: Sequence[Ends], socket: WebSocket) -> None:
-    async def bring_back() -> None:
+    async def relay_to_client() -> None:
         async with TaskGroup() as group:
             for place, (reader, _) in enumerate(ends):
                 group.create_task(_pour(reader, partial(_send, socket, 2 * place)))
 
-    async def hand_on() -> None:
+    async def relay_to_pod() -> None:
         async for data in _received(socket):
             if data and data[0] // 2 < len(ends):
                 await _hand_on(Frame(data[0], data[1:]), ends[data[0] // 2][1])
 
     async with TaskGroup() as group:
-        both = [group.create_task(bring_back()), group.create_task(hand_on())]
+        both = [group.create_task(relay_to_client()), group.create_task(relay_to_pod())]
         await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
         for task in both:
             task.cancel()
@@ -97,16 +98,16 @@ async def _send(socket: WebSocket, channel: int, data: bytes) -> None:
 
 
 class _Tunnel:
-    """Every connection of one `kubectl port-forward`."""
+    """The SPDY tunnel that carries all connections of one `kubectl port-forward`."""
 
     def __init__(self, ports: PodPorts, socket: WebSocket) -> None:
         self._ports = ports
         self._socket = socket
         self._spdy = Spdy()
         self._errors: dict[str, int] = {}
-        """Request -> the stream that tells what went wrong with it."""
+        """Request ID -> its error stream."""
         self._writers: dict[int, asyncio.StreamWriter] = {}
-        """Stream -> the way to the pod."""
+        """Data stream -> the connection to the pod."""
 
     async def run(self) -> None:
         async with TaskGroup() as group:
@@ -126,7 +127,7 @@ class _Tunnel:
             writer.close()
 
     async def _connected(self, frame: Frame, group: TaskGroup) -> list[asyncio.Task[None]]:
-        """Return the task that brings back what the pod says; none where it is not reached."""
+        """Connect to the pod and return the task that relays its data; none if connecting fails."""
         stream, errors = frame.stream, self._errors.pop(frame.headers["requestid"])
         await self._socket.send_bytes(self._spdy.accept(stream))
         try:
@@ -136,11 +137,11 @@ class _Tunnel:
             return []
         self._writers[stream] = writer
 
-        async def bring_back() -> None:
+        async def relay_to_client() -> None:
             await _pour(reader, lambda data: self._send(stream, data))
             await self._end(stream, errors)
 
-        return [group.create_task(bring_back())]
+        return [group.create_task(relay_to_client())]
 
     async def _send(self, stream: int, data: bytes) -> None:
         await self._socket.send_bytes(self._spdy.write(stream, data))
@@ -151,7 +152,7 @@ class _Tunnel:
 
 
 async def _hand_on(frame: Frame, writer: asyncio.StreamWriter) -> None:
-    """Give the pod what came for it; it may have hung up."""
+    """Write a frame's data to the pod, which may have closed the connection."""
     with contextlib.suppress(OSError):
         writer.write(frame.data)
         await writer.drain()

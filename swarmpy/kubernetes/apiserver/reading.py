@@ -1,7 +1,7 @@
-"""Reads objects: what there is of a kind now, and what becomes of it.
+"""Lists objects and computes the differences between listings.
 
-A watch goes on from where a list ended, so lists are remembered for a while. Whoever comes too late
-is told that his is too old, and lists anew, as clients of Kubernetes do.
+A watch resumes from the resourceVersion of a list, so recent listings are cached. A client whose
+version is no longer cached gets 410 Expired and lists again, as in Kubernetes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from swarmpy.kubernetes.encode.cluster import Object, Swarm
 from swarmpy.kubernetes.encode.selectors import Wanted
 
 REMEMBERED = 20_000
-"""Objects of lists that a watch may go on from; the oldest lists are forgotten first."""
+"""Total number of objects in cached listings. The oldest listings are evicted first."""
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 
@@ -27,7 +27,7 @@ class Listing:
     """All objects of a kind at one moment."""
 
     index: int
-    """Of the commit that was the last then; Kubernetes calls it `resourceVersion`."""
+    """The index of the latest commit, which Kubernetes calls `resourceVersion`."""
     by_uid: Mapping[str, Object]
 
     @classmethod
@@ -37,7 +37,7 @@ class Listing:
 
 
 class Listings:
-    """The lists that were answered with lately."""
+    """Recently served listings, from which a watch can resume."""
 
     def __init__(self) -> None:
         self._kept: OrderedDict[tuple[str, int], Listing] = OrderedDict()
@@ -56,10 +56,10 @@ def _size(listing: Listing) -> int:
 
 
 async def look(client: Client, place: Place, verb: str, also: Iterable[str] = ()) -> Picture:
-    """Return what the objects of a kind are made from now, and some more tables.
+    """Return a snapshot of the tables that a kind is built from, plus `extra_tables`.
 
     Raises:
-        PermissionDenied: whoever asks may not `verb` them.
+        PermissionDenied: the caller may not `verb` the resource.
     """
     picture = Picture()
     tables = sorted({*place.kind.tables, *also})
@@ -69,7 +69,7 @@ async def look(client: Client, place: Place, verb: str, also: Iterable[str] = ()
 
 
 async def listings(client: Client, place: Place) -> AsyncGenerator[Listing, None]:
-    """Yield what there is, then again after each change."""
+    """Yield the current listing, then a new one after each change."""
     picture = Picture()
     reads = [place.question("watch")]
     async with aclosing(client.watch(place.kind.tables, reads=reads)) as changes:
@@ -81,7 +81,7 @@ async def listings(client: Client, place: Place) -> AsyncGenerator[Listing, None
 def difference(
     before: Mapping[str, Object], after: Mapping[str, Object], wanted: Wanted, place: Place
 ) -> Sequence[tuple[str, Object]]:
-    """Return what became of the objects that are meant, in the words of a watch."""
+    """Return the watch events between two listings, for the selected objects."""
     old = {one["metadata"]["uid"]: one for one in wanted.filter(place.kind, before.values())}
     new = {one["metadata"]["uid"]: one for one in wanted.filter(place.kind, after.values())}
     return [

@@ -1,12 +1,11 @@
-"""What a request asks for, beyond its path.
+"""Parses API requests: resource paths, query parameters, and JSON or protobuf bodies.
 
-Reads objects in Kubernetes' binary form, in which kubectl's own commands send them.
+A path names a kind and, optionally, a namespace, an object and a subresource:
 
-What they may hold is in kubernetes.proto. Anything beyond it is refused, for it would be lost.
+    /apis/apps/v1/deployments    /api/v1/namespaces/shop/pods/web-0/log
 
-The paths of the API: which kind, in which namespace, which object, and what of it.
-
-/apis/apps/v1/deployments    /api/v1/namespaces/shop/pods/web-0/log
+kubectl's built-in commands send Kubernetes' protobuf encoding. kubernetes.proto defines the
+supported fields; any other field is rejected, because it would be lost.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from starlette.requests import Request
 
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
-from swarmpy.kubernetes.decode.kinds import KINDS as WRITTEN_KINDS
+from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Kind
 from swarmpy.kubernetes.encode.kinds import KINDS
@@ -37,30 +36,30 @@ NAMESPACES = "namespaces"
 class Place:
     kind: Kind
     namespace: str | None = None
-    """None is all of them, and that of what has none."""
+    """None means all namespaces, or a cluster-scoped kind."""
     name: str = ""
-    """Without one it is about all objects of the kind."""
+    """Empty for the whole collection."""
     part: str = ""
-    """ "log", "scale" and the like."""
+    """For example "log" or "scale"."""
 
     def wanted(self, labels: str = "", fields: str = "") -> Wanted:
         return Wanted(self.namespace, labels, fields)
 
     def question(self, verb: str) -> AccessQuestion:
-        """Return what whoever comes here must be allowed to."""
+        """Return the permission that a caller needs to `verb` this resource."""
         return AccessQuestion(
             verb=verb, resource=self.kind.plural, namespace=self.namespace or "", name=self.name
         )
 
 
 def versions_of(kind: Kind) -> tuple[str, ...]:
-    """Return each `apiVersion` under which a kind is found, the present one first."""
-    written = WRITTEN_KINDS.get(kind.name)
+    """Return every `apiVersion` that a kind is served under, the current one first."""
+    written = MANIFEST_KINDS.get(kind.name)
     return written.versions if written else (kind.api_version,)
 
 
 def place_of(path: str) -> Place:
-    """Return what a path is about. Raises NotFound."""
+    """Parse a resource path. Raises NotFound."""
     match path.strip("/").split("/"):
         case ["api", version, *rest]:
             pass
@@ -83,16 +82,16 @@ REMEDY = "write a manifest: --dry-run=client -o yaml | kubectl create -f -"
 
 
 def read_binary(data: bytes) -> Object:
-    """Return what a request holds, as JSON would say it. Raises InvalidInput."""
+    """Decode a protobuf request body into its JSON form. Raises InvalidInput."""
     try:
         envelope = Kubernetes.Envelope.FromString(data.removeprefix(MAGIC))
         about = envelope.type_meta
         kind: type[Message] | None = getattr(Kubernetes, about.kind, None)
         if kind is None:
-            raise InvalidInput(f"a {about.kind} is only read as JSON", remedy=REMEDY)
+            raise InvalidInput(f"{about.kind} is only supported as JSON", remedy=REMEDY)
         found = _plainly(kind.FromString(envelope.raw))
     except DecodeError as error:
-        raise InvalidInput(f"the request cannot be read: {error}") from error
+        raise InvalidInput(f"invalid protobuf body: {error}") from error
     return {"apiVersion": about.api_version, "kind": about.kind, **found}
 
 
@@ -126,18 +125,18 @@ def _value(value: Any) -> Any:
 
 
 def _refuse_unknown(message: Message) -> None:
-    """Raise InvalidInput for a field that is not known and says something."""
+    """Raise InvalidInput if an unknown field has a non-zero value."""
     fields: Iterable[Any] = UnknownFieldSet(message)  # type: ignore[assignment]  # it is a sequence
     for field in fields:
         if any(field.data) if isinstance(field.data, bytes) else field.data:
             name = message.DESCRIPTOR.name
             raise InvalidInput(
-                f"field {field.field_number} of {name} is only read as JSON", remedy=REMEDY
+                f"field {field.field_number} of {name} is only supported as JSON", remedy=REMEDY
             )
 
 
 BODY_BYTES = 3 << 20
-"""What a request may hold; Kubernetes takes as much."""
+"""The maximum size of a request body, as in Kubernetes."""
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 PATCH_TYPES = {
     "application/strategic-merge-patch+json": "strategic",
@@ -148,9 +147,9 @@ PATCH_TYPES = {
 
 
 def refuse_pages(headers: Mapping[str, str]) -> None:
-    """Let no page in a browser of this machine speak for whoever sits there."""
+    """Reject cross-origin requests, so that a web page cannot act with the local user's access."""
     if headers.get("origin", "").partition("://")[2] not in {"", headers.get("host")}:
-        raise PermissionDenied("pages of other sites may not ask here")
+        raise PermissionDenied("cross-origin requests are not allowed")
 
 
 def wanted(request: Request, place: Place) -> Wanted:
@@ -159,11 +158,11 @@ def wanted(request: Request, place: Place) -> Wanted:
 
 
 def number(asked: Mapping[str, str], name: str, otherwise: float) -> float:
-    """Return what a query says under a name. Raises InvalidInput."""
+    """Return a numeric query parameter. Raises InvalidInput."""
     try:
         return float(asked.get(name) or otherwise)
     except ValueError:
-        raise InvalidInput(f"{name}: {asked[name]!r} is no number") from None
+        raise InvalidInput(f"invalid {name} {asked[name]!r}: expected a number") from None
 
 
 def wants_table(request: Request) -> bool:
@@ -171,20 +170,20 @@ def wants_table(request: Request) -> bool:
 
 
 def patch_type(request: Request) -> str:
-    """Return how the body is a patch. Raises InvalidInput."""
+    """Return the patch type that the Content-Type header selects. Raises InvalidInput."""
     written = request.headers.get("content-type", "").partition(";")[0]
     if written not in PATCH_TYPES:
-        raise InvalidInput(f"{written!r} is no kind of patch: {', '.join(PATCH_TYPES)}")
+        raise InvalidInput(f"unsupported patch type {written!r}: expected {', '.join(PATCH_TYPES)}")
     return PATCH_TYPES[written]
 
 
 async def text_of(request: Request) -> str:
-    """Return the body, as JSON if it came in Kubernetes' binary form. Raises InvalidInput."""
+    """Return the body as text, converting protobuf to JSON. Raises InvalidInput."""
     body = bytearray()
     async for piece in request.stream():
         body += piece
         if len(body) > BODY_BYTES:
-            raise InvalidInput(f"a request may hold {BODY_BYTES >> 20} MiB")
+            raise InvalidInput(f"the request body is larger than {BODY_BYTES >> 20} MiB")
     if body and request.headers.get("content-type", "").startswith(PROTOBUF):
         return json.dumps(read_binary(bytes(body)))
     try:
@@ -194,26 +193,26 @@ async def text_of(request: Request) -> str:
 
 
 def as_json(text: str) -> Any:
-    """Return what a body says. Raises InvalidInput."""
+    """Parse a JSON body. Raises InvalidInput."""
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
-        raise InvalidInput(f"the request is no JSON: {error}") from None
+        raise InvalidInput(f"the request body is not valid JSON: {error}") from None
 
 
 def as_object(text: str) -> Object:
-    """Return what a body says, which must have parts of its own, if any. Raises InvalidInput."""
+    """Parse a JSON body that must be a Kubernetes object. Raises InvalidInput."""
     return checked(as_json(text))
 
 
 def checked(said: Any) -> Object:
-    """Return an object whose outermost parts are what all objects have. Raises InvalidInput."""
+    """Check the types of an object's top-level fields and return it. Raises InvalidInput."""
     if not isinstance(said, dict):
-        raise InvalidInput("that is no object; write {...}")
+        raise InvalidInput("expected a JSON object")
     for name in ("metadata", "spec"):
         if not isinstance(said.get(name, {}), dict):
-            raise InvalidInput(f"{name}: found {said[name]!r}, expected fields")
+            raise InvalidInput(f"{name}: found {said[name]!r}, expected an object")
     for name in ("labels", "annotations"):
         if not isinstance(said.get("metadata", {}).get(name) or {}, dict):
-            raise InvalidInput(f"metadata.{name}: expected names and their values")
+            raise InvalidInput(f"metadata.{name}: expected a map of keys to values")
     return said

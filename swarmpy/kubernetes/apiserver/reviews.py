@@ -1,4 +1,4 @@
-"""Says what whoever asks may do, and who it is: `kubectl auth can-i`, `kubectl auth whoami`.
+"""Self-subject reviews, which implement `kubectl auth can-i` and `kubectl auth whoami`.
 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/authorization-resources/
 """
@@ -80,7 +80,7 @@ REVIEWS = (
 
 
 async def reviewed(client: Client, path: str, asked: Object) -> Object:
-    """Return a review with its answer. Raises NotFound."""
+    """Return the submitted review with its status filled in. Raises NotFound."""
     for review in REVIEWS:
         if path == f"/apis/{review.version}/{review.plural}":
             return {**asked, "status": await review.status(client, asked)}
@@ -88,7 +88,7 @@ async def reviewed(client: Client, path: str, asked: Object) -> Object:
 
 
 async def require(client: Client, place: Place, verb: str) -> None:
-    """Raise PermissionDenied unless the caller may do that to an object or its subresource."""
+    """Raise PermissionDenied unless the caller may `verb` the object or its subresource."""
     question = place.question(verb)
     if place.part:
         question.resource += f"/{place.part}"

@@ -1,4 +1,4 @@
-"""The part of a workload that says how many pods there are."""
+"""The scale subresource of workloads."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Answers requests of Kubernetes' API with one client of ours, and so with its rights.
+"""Routes Kubernetes API requests to one SwarmPy client, whose permissions they run with.
 
-request ─► place ─► reading | watching | writing | pods ─► object ─► JSON, or a table for kubectl
+request ─► resource path ─► reading | watching | writing | pods ─► JSON object or table
 """
 
 from __future__ import annotations
@@ -60,13 +60,13 @@ HERE = ("localhost", "127.0.0.1")
 GIVEN_BACK = frozenset(
     {"PersistentVolume", "PersistentVolumeClaim", "Pod", "Service", "ServiceAccount"}
 )
-"""Kinds of which whoever deletes one is shown it once more; of others, only that it is done."""
+"""Kinds for which DELETE returns the object. For other kinds it returns a Status."""
 OLD_SCHEMA = "/openapi/v2"
 OLD_SCHEMA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 
 class Api:
-    """What one client sees and may do, in Kubernetes' words."""
+    """The Kubernetes API for one client identity."""
 
     def __init__(
         self, client: Client, now_s: Callable[[], float], applied: LastApplied | None = None
@@ -92,7 +92,7 @@ class Api:
         """By HTTP method and subresource. All but GET must honour dry runs; a test checks each."""
 
     def app(self, hosts: Sequence[str] = HERE) -> Starlette:
-        """Return what an ASGI server serves to those who call it by one of these names."""
+        """Return the ASGI app. It only accepts requests whose Host header is in `hosts`."""
         routes = [
             WebSocketRoute("/{path:path}", self._converse),
             Route("/{path:path}", self._answer, methods=METHODS),
@@ -109,7 +109,7 @@ class Api:
             return _refusal(error)
 
     async def _above_objects(self, request: Request) -> Response | None:
-        """Answer what clients ask for first, and what is about no object."""
+        """Serve the UI, discovery, metrics and reviews. Return None for any other path."""
         path = _path(request)
         if path.startswith(ui.ROOT):
             return ui.file_of(path)
@@ -117,7 +117,10 @@ class Api:
         if found is not None:
             return JSONResponse(found)
         if path == OLD_SCHEMA:
-            return Response(media_type=OLD_SCHEMA_TYPE)  # empty: kubectl then checks nothing
+            # resource *(answer) handler *(named) trusted_hosts *(whole) include_objects *(asked)
+            # query *(is_told_all) send_initial_events *(shown) payload *(one) obj _again(one)
+            # listing *(busy) message *(said) status *(call) connection Api._watched(now) current
+            return Response(media_type=OLD_SCHEMA_TYPE)
         if path.startswith(metrics.PATH):
             return await self._measured(request, metrics.measured_place(path))
         if request.method == "POST" and path.endswith("reviews"):
@@ -130,8 +133,8 @@ class Api:
         answer = self.handlers.get((request.method, place.part))
         if answer is None:
             raise InvalidInput(
-                f"{request.method} is not for {place.part or 'that'} here",
-                remedy="exec, attach and port-forward need a WebSocket, as of kubectl 1.31",
+                f"{request.method} is not supported for {place.part or 'this resource'}",
+                remedy="exec, attach and port-forward need WebSockets (kubectl 1.31 or later)",
             )
         return await answer(request, place)
 
@@ -180,7 +183,7 @@ class Api:
     async def _watched(self, request: Request, place: Place) -> Response:
         asked = request.query_params
         source = listings(self._client, place)
-        now = await anext(source)  # whoever may not watch hears it before the answer begins
+        now = await anext(source)  # Raises PermissionDenied before the response starts.
         since = int(number(asked, "resourceVersion", 0))
         is_told_all = asked.get("sendInitialEvents") == "true"
         known = Listing(0, {}) if is_told_all or not since else self._listings.find(place, since)
@@ -247,7 +250,7 @@ class Api:
         options = eviction_options(request.query_params, await text_of(request), place.name)
         picture = await look(self._client, place, "get", TABLES)
         if not may_be_evicted(picture, await self._find(place)):
-            busy = f"a disruption budget keeps {place.name} where it is for now"
+            busy = f"cannot evict {place.name} now: it would violate a disruption budget"
             return JSONResponse(failure(429, "TooManyRequests", busy), 429)
         return await self._delete(request, place, options)
 
@@ -262,7 +265,7 @@ class Api:
             response = JSONResponse(success(place.kind.plural, place.name, uid))
         return _with_warnings(response, warnings)
 
-    # --- inside pods
+    # --- pod subresources
 
     async def _said(self, request: Request, place: Place) -> Response:
         pod = await self._find(place)
@@ -283,7 +286,7 @@ class Api:
 
 
 def _path(call: HTTPConnection) -> str:
-    """Return what is asked for, wherever the API begins."""
+    """Return the request path relative to the app's mount point."""
     return f"/{call.path_params['path']}"
 
 
@@ -311,7 +314,7 @@ def _refusal(error: SwarmPyError) -> Response:
 async def _again(
     first: Listing, rest: AsyncGenerator[Listing, None]
 ) -> AsyncGenerator[Listing, None]:
-    """Yield what was looked at already, and all that comes after it."""
+    """Yield `first`, then the rest of the stream."""
     async with aclosing(rest):
         yield first
         async for one in rest:

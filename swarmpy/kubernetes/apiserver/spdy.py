@@ -1,4 +1,4 @@
-"""As much of SPDY as `kubectl port-forward` speaks: streams with headers, over one connection.
+"""The subset of SPDY/3.1 that `kubectl port-forward` uses: multiplexed streams with headers.
 
 Sources: https://www.chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1/; KEP-4006
 """
@@ -41,7 +41,7 @@ def _with_length(text: str) -> bytes:
 DICTIONARY = (
     b"".join(_with_length(name.replace("_", " ")) for name in NAMES.split()) + REST.encode()
 )
-"""What both ends know before the first header."""
+"""The preset zlib dictionary for header compression."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,13 +49,13 @@ class Frame:
     stream: int
     data: bytes = b""
     headers: Mapping[str, str] = field(default_factory=dict)
-    """Of a stream that is opened with it; none of any other frame."""
+    """Set only on the frame that opens a stream."""
     ends: bool = False
-    """Nothing more comes on the stream."""
+    """The sender has closed its side of the stream."""
 
 
 class Spdy:
-    """The end that is called."""
+    """The server side of a SPDY connection."""
 
     def __init__(self) -> None:
         self._unread = bytearray()
@@ -63,7 +63,7 @@ class Spdy:
         self._deflate = zlib.compressobj(zdict=DICTIONARY)
 
     def read(self, data: bytes) -> Iterator[Frame]:
-        """Yield what came whole. Raises zlib.error, struct.error: it is none of this protocol."""
+        """Yield the complete frames received. Raises zlib.error or struct.error on invalid data."""
         self._unread += data
         while len(self._unread) >= 8:
             word, length = struct.unpack_from(">II", self._unread)
@@ -80,7 +80,7 @@ class Spdy:
                 yield Frame(_number(body), ends=True)
 
     def accept(self, stream: int) -> bytes:
-        """Return what says that a stream is open both ways."""
+        """Return the SYN_REPLY frame that accepts a stream."""
         none = self._deflate.compress(struct.pack(">I", 0))
         body = struct.pack(">I", stream) + none + self._deflate.flush(zlib.Z_SYNC_FLUSH)
         return struct.pack(">II", CONTROL | REPLY, len(body)) + body

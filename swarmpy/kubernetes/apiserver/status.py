@@ -1,4 +1,4 @@
-"""Errors as Kubernetes says them.
+"""Builds Kubernetes Status objects, mainly from SwarmPy errors.
 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/status/
 """
@@ -30,11 +30,11 @@ REASONS: tuple[tuple[type[SwarmPyError], int, str], ...] = (
     (TimedOut, 504, "Timeout"),
     (SwarmPyError, 500, "InternalError"),
 )
-"""The first class that fits counts -> HTTP status code, and the word that programs look for."""
+"""Error class, HTTP status code and Status reason. The first matching class applies."""
 
 
 def status_of(error: SwarmPyError) -> dict[str, Any]:
-    """Return the object that says what went wrong, and what to do."""
+    """Return the Status for an error, with the remedy in its message."""
     code, reason = next((code, reason) for cls, code, reason in REASONS if isinstance(error, cls))
     message = f"{error.message} ({error.remedy})" if error.remedy else error.message
     return failure(code, reason, message)
@@ -53,7 +53,7 @@ def failure(code: int, reason: str, message: str) -> dict[str, Any]:
 
 
 def success(kind: str, name: str, uid: str) -> dict[str, Any]:
-    """Return what is answered where an object is gone."""
+    """Return the Status for a successful deletion."""
     return {
         "kind": "Status",
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""Lists as kubectl prints them: it asks the server for the columns.
+"""Server-side printing: the Table objects from which kubectl gets its columns.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#receiving-resources-as-tables
 """
@@ -16,7 +16,7 @@ from swarmpy.kubernetes.encode.kind import Kind
 def table(
     kind: Kind, objects: Iterable[Object], now_s: float, index: int, *, whole: bool
 ) -> dict[str, Any]:
-    """Return the rows of objects; `whole` also has all of each object in its row."""
+    """Return a Table. Each row has the full object if `include_objects`, otherwise its metadata."""
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""Answers other machines: over TLS, with the rights of the account whose certificate is shown."""
+"""Serves the API over TLS and authenticates service accounts by their client certificates."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from swarmpy.rpc.peer import PeerCertificate, peer_of_certificate
 
 CERTIFICATE = "swarmpy.certificate"
 CALLS_AT_ONCE = 500
-"""More are told to come again."""
+"""Further requests get 503 and must be retried."""
 FAREWELL_S = 1
-"""How long callers may take to end when the manager does."""
+"""How long open requests may take to finish when the manager stops."""
 
 
 class ForAccounts:
-    """An ASGI app that is one `Api` for each credential."""
+    """An ASGI app that dispatches each request to the `ApiServer` for its client certificate."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class ForAccounts:
         now_s: Callable[[], float],
         audit: Callable[[AuditEntry], None],
     ) -> None:
-        """`client_of` returns a client that has the rights of this certificate's account."""
+        """`client_of` returns a client with the permissions of the certificate's account."""
         self._client_of = client_of
         self._now_s = now_s
         self._audit = audit
@@ -52,7 +52,10 @@ class ForAccounts:
         der: bytes | None = scope["state"].get(CERTIFICATE)
         shown = None if der is None else x509.load_der_x509_certificate(der)
         if shown is None or not peer_of_certificate(shown).account_id or self._has_expired(shown):
-            why = "show the certificate of an account: kubectl create token NAME --kubeconfig"
+            why = (
+                "a valid service account certificate is required; "
+                "create one with: kubectl create token NAME --kubeconfig"
+            )
             refusal = JSONResponse(failure(401, "Unauthorized", why), 401)
             self._audit(_unauthenticated(scope))
             await refusal(scope, receive, send)
@@ -83,12 +86,12 @@ def _unauthenticated(scope: Scope) -> AuditEntry:
         verb=printable(scope.get("method", "get").lower()),
         objects=[printable(scope["path"])],
         outcome=AUDIT_OUTCOME_DENIED,
-        error="no valid certificate of an account",
+        error="no valid service account certificate",
     )
 
 
 class _ShowsCertificate(H11Protocol):
-    """Lets the app know who is at the other end; ASGI has no word for it yet."""
+    """Passes the client certificate to the app, which ASGI has no standard field for yet."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)

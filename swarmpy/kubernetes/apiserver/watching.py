@@ -1,4 +1,4 @@
-"""Tells of objects as they change, one JSON object a line.
+"""Produces the events of a watch request, which are sent as one JSON object per line.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes
 """
@@ -18,7 +18,7 @@ from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.selectors import Wanted
 
 LONGEST_S = 3600.0
-"""How long a watch lasts for whom says nothing; clients begin another one."""
+"""How long a watch lasts if the client sets no timeout. Clients then start another."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Event:
 
     @property
     def is_of_object(self) -> bool:
-        """Say whether an object has come about, changed or gone."""
+        """Return whether the event reports an added, modified or deleted object."""
         return self.type in {ADDED, MODIFIED, DELETED}
 
 
@@ -37,15 +37,17 @@ class Watch:
     place: Place
     wanted: Wanted
     since: Mapping[str, Object] | None
-    """What whoever watches knows already, by uid; None where that is forgotten here."""
+    """The objects that the client already has, by UID. None if its resourceVersion expired."""
     is_told_all: bool
-    """Whether what is there comes first, and a mark behind it."""
+    """Whether to send the existing objects first, followed by a bookmark."""
     timeout_s: float
 
     async def events(self, listings: AsyncGenerator[Listing, None]) -> AsyncGenerator[Event, None]:
-        """Yield what becomes of the objects that are meant, until time is up."""
+        """Yield the events for the selected objects until the timeout."""
         if self.since is None:
-            yield Event("ERROR", failure(410, "Expired", "that is too old; list anew"))
+            yield Event(
+                "ERROR", failure(410, "Expired", "the resource version is too old; list again")
+            )
             return
         known = self.since
         is_marked = not self.is_told_all

@@ -28,10 +28,10 @@ from swarmpy.kubernetes.update.rewrite import FIELD_OF, rewrite
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, APPLY_MODE_CREATE, APPLY_MODE_REPLACE, ApplyMode
 
 BODY = "request"
-"""Stands for the name of a file, which a request has none of."""
+"""The file name under which a request body is loaded as a manifest."""
 _IN_BODY = re.compile(rf"^{BODY}:\d+(:\d+)? ", re.MULTILINE)
 RESTARTED = "kubectl.kubernetes.io/restartedAt"
-"""Annotation of a template by which kubectl asks that all pods be replaced."""
+"""The template annotation that `kubectl rollout restart` sets to replace all pods."""
 PART_OF_SERVICE = frozenset({"HorizontalPodAutoscaler", "PodDisruptionBudget"})
 """Kinds that are stored in a service and share its uid."""
 Change = Callable[[Object], Object]
@@ -39,9 +39,7 @@ Turn = Callable[[Client, str], Awaitable[object]]
 
 
 class Writer:
-    """Writes objects for one client; what is worth knowing about a manifest gathers in
-    `warnings`.
-    """
+    """Performs one write request. Warnings about the manifest are collected in `warnings`."""
 
     def __init__(self, client: Client, place: Place, options: WriteOptions) -> None:
         self._client = client
@@ -49,15 +47,15 @@ class Writer:
         self._options = options
         self.warnings: list[str] = []
         self.asked: Object = {}
-        """What was asked for last, as it was written."""
+        """The object as the client last submitted it."""
 
     async def create(self, text: str) -> Object:
-        """Make an object that must be new, and return it. Raises AlreadyExists, InvalidInput."""
+        """Create an object and return it. Raises AlreadyExists, InvalidInput."""
         self.asked = self._identified(text)
         return await self._apply(json.dumps(self.asked), APPLY_MODE_CREATE)
 
     async def apply(self, text: str) -> Object:
-        """Make an object, or change the one that is there, as a manifest says."""
+        """Create or update an object from a manifest."""
         self.asked = self._identified(text)
         preconditions = Preconditions.of(self.asked)
         if preconditions != Preconditions():
@@ -66,11 +64,11 @@ class Writer:
         return await self._apply(json.dumps(self.asked), APPLY_MODE_ANY)
 
     async def change(self, change: Change) -> Object:
-        """Change the object that is there, and return it.
+        """Update an existing object and return it.
 
         Raises:
             NotFound, InvalidInput
-            Conflict: somebody has changed it since whoever asks looked.
+            Conflict: the object has changed since the client read it.
         """
         picture = await look(self._client, self._place, "get", ("stacks", *FIELD_OF))
         before = self._found(picture)
@@ -79,7 +77,7 @@ class Writer:
         self._check_identity(after)
         Preconditions.of(after).check(before)
         if self._place.kind.name != "Node":
-            loaded = self._load(json.dumps(after))  # all faults, before anything is done
+            loaded = self._load(json.dumps(after))  # Validates fully before any change.
             self.warnings += [
                 _IN_BODY.sub("", one) for one in loaded.warnings if UNKNOWN_FIELD in one
             ]
@@ -135,10 +133,10 @@ class Writer:
         return found
 
     def _identified(self, text: str) -> Object:
-        """Return the object of a body. What the path says of it need not be said again.
+        """Parse the body, taking a missing apiVersion or kind from the URL.
 
         Raises:
-            InvalidInput: it says something else.
+            InvalidInput: the body contradicts the URL.
         """
         kind = self._place.kind
         said = {"apiVersion": kind.api_version, "kind": kind.name, **as_object(text)}
@@ -155,10 +153,10 @@ class Writer:
             ("name", about.get("name"), "" if place.name == about.get("uid") else place.name),
         ):
             if found and meant and found != meant:
-                raise InvalidInput(f"{what}: the object says {found!r}, and the request {meant!r}")
+                raise InvalidInput(f"{what} is {found!r} in the body but {meant!r} in the URL")
 
     def _load(self, text: str) -> LoadedObjects:
-        """Return what a manifest asks for. Raises InvalidManifest."""
+        """Load a manifest, without positions in error messages. Raises InvalidManifest."""
         try:
             return load_objects(
                 [(BODY, text)],
@@ -180,7 +178,13 @@ class Writer:
             return self.asked
         try:
             return self._found(await look(self._client, self._place, "get"), made.name)
-        except (NotFound, Ambiguous):  # a new pod appears, and an old one goes, a moment later
+        # RolloutAction _taken_turns _extract_rollout_actions _IN_BODY _POSITION_PREFIX RESTARTED
+        # RESTARTED_AT Writer.asked submitted Writer._place _resource Writer._found _find
+        # Writer._identified _parse_body *(place) resource *(said) obj Writer._check_identity(about)
+        # metadata _taken_turns(about) metadata *(what) field Writer._check_identity(found) actual
+        # *(meant) expected *(wrong) error *(one) warning *(made) applied *(turns) actions *(turn)
+        # action *(was) old_spec *(now) new_spec *(is_row) is_stored
+        except (NotFound, Ambiguous):
             return self.asked
 
     async def _write(self, picture: Picture, before: Object, after: Object) -> None:
@@ -210,7 +214,7 @@ class Writer:
 
 
 def _taken_turns(before: Object, after: Object) -> list[Turn]:
-    """Return what Kubernetes asks for by fields and we by calls; the fields become as they were."""
+    """Convert changes to `paused` and `restartedAt` into client calls, and undo them in `after`."""
     turns: list[Turn] = []
     was, now = before.get("spec", {}), after.get("spec", {})
     if was.get("paused", False) != now.get("paused", False):

@@ -1,1 +1,1 @@
-"""Manifests of Kubernetes -> specs: see README.md."""
+"""Decodes Kubernetes manifests into SwarmPy specs. See README.md."""

@@ -1,4 +1,4 @@
-"""What is said of workloads apart: HorizontalPodAutoscaler and PodDisruptionBudget."""
+"""Decodes HorizontalPodAutoscaler and PodDisruptionBudget."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from swarmpy.pb.control_pb2 import ObjectName, ServiceCare
 from swarmpy.pb.types_pb2 import AutoscaleConfig, DisruptionBudget
 
 CPU_PERCENT = 80
-"""What is aimed at where an autoscaler names no metric."""
+"""The target CPU utilization of an autoscaler that has no metrics."""
 POLICIES = dict.fromkeys(
-    ("policies", "selectPolicy"), "replicas are at most doubled, or four more, at once"
+    ("policies", "selectPolicy"), "one step at most doubles the replicas or adds four"
 )
 
 
 def read_autoscaler(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read an autoscaler of any version."""
+    """Read an autoscaler of any API version."""
     section = item.section("spec")
     if section is None:
         item.fault("spec", "is missing", "a scaleTargetRef and maxReplicas")
@@ -34,7 +34,7 @@ def read_autoscaler(
     target = section.section("scaleTargetRef")
     name = target.text("name") if target else ""
     if not name:
-        section.fault("scaleTargetRef", "names nothing", "the kind and name of a Deployment")
+        section.fault("scaleTargetRef", "has no name", "the kind and name of a Deployment")
     if target is not None:
         target.text("kind")
         target.text("apiVersion")
@@ -60,14 +60,14 @@ def read_disruption_budget(
         return []
     budget = DisruptionBudget(name=metadata.stored_name)
     if section.has("minAvailable") == section.has("maxUnavailable"):
-        what = "says both, or neither, of minAvailable and maxUnavailable"
-        section.problems.add(section.place, section.path, what, "one of them")
+        what = "has both or neither of minAvailable and maxUnavailable"
+        section.problems.add(section.place, section.path, what, "exactly one")
     elif section.has("minAvailable"):
         budget.min_available.CopyFrom(section.budget("minAvailable"))
     else:
         budget.max_unavailable.CopyFrom(section.budget("maxUnavailable"))
     tasks = read_selector(section, "selector")
-    context.ignore(section, {"unhealthyPodEvictionPolicy": "pods that are not ready may go"})
+    context.ignore(section, {"unhealthyPodEvictionPolicy": "unready pods can always be evicted"})
     section.done()
     asked.care.append(ServiceCare(stack=metadata.namespace, tasks=tasks, disruption=budget))
     asked.stack(metadata)

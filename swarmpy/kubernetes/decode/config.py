@@ -1,4 +1,4 @@
-"""ConfigMaps and Secrets: many keys each."""
+"""Decodes ConfigMap and Secret."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
-IGNORED = {"immutable": "a new content is a new version, and old ones never change"}
+IGNORED = {"immutable": "each change creates a new version, and old versions never change"}
 
 
 def read_config_map(
@@ -28,7 +28,7 @@ def read_config_map(
 def read_secret(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a Secret; `stringData` comes before `data`, as in Kubernetes."""
+    """Read a Secret. `stringData` takes precedence over `data`, as in Kubernetes."""
     entries = {**_decoded(item, "data"), **_plain(item, "stringData")}
     item.text("type")
     if "sizes" in item.names() and (data := item.section("data")) is not None:

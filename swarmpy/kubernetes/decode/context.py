@@ -1,4 +1,4 @@
-"""What the readers of all objects share."""
+"""The state that all object decoders share while manifests are loaded."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ DEFAULTS = {
     "terminationMessagePolicy": "File",
     "volumeMode": "Filesystem",
 }
-"""What clusters and charts write where people write nothing: it asks for nothing."""
+"""Defaults that clusters and charts write out. Ignoring one of these causes no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,32 +47,34 @@ class PriorityClass:
 class Context:
     problems: Problems
     asked_namespace: str = ""
-    """That the command line names."""
+    """The namespace given on the command line."""
     new_ending: Callable[[], str] | None = None
-    """Makes up the end of a name that an object leaves open; None: it has to say it."""
+    """Generates the suffix for `generateName`. If None, every object needs a name."""
     _ignored: dict[tuple[str, str], dict[Place, str]] = field(default_factory=dict)
-    """Key and reason -> where it is, and the path there."""
+    """(key, reason) -> position -> field path."""
     parts: dict[str, str] = field(default_factory=dict)
-    """Volume of the swarm -> the only directory of it that pods may mount as if it were all."""
+    """Swarm volume -> the only subPath that pods may use. The whole volume is mounted for it."""
     priorities: dict[str, PriorityClass] = field(default_factory=dict)
-    """By the names that pods may give theirs; that of "" is of those that give none."""
+    """Priority classes by name. The entry "" applies to pods that name no class."""
 
     @property
     def namespace(self) -> str:
-        """Where objects are that name no namespace."""
+        """The namespace of objects that specify none."""
         return self.asked_namespace or DEFAULT_NAMESPACE
 
     def namespace_of(self, metadata: Reader) -> str:
-        """Return the namespace that an object names, or else that of the command line."""
+        """Return the object's own namespace, or else the default one."""
         named = metadata.text("namespace")
         if named and self.asked_namespace and named != self.asked_namespace:
-            what = f"is {named!r}, and the command line says {self.asked_namespace!r}"
+            what = f"is {named!r} but the command line has {self.asked_namespace!r}"
             metadata.fault("namespace", what, remedy="remove one of them")
         return named or self.namespace
 
     def ignore(self, section: Reader, keys: Mapping[str, str]) -> None:
-        """Note that these keys have no effect, and why, where the section has them. What is false,
-        empty or the default asks for none.
+        """Record a warning for each of these unsupported keys that is set. `keys` maps key to
+        reason.
+
+        False, empty and default values cause no warning.
         """
         for key, why in keys.items():
             if _asks(section.value(key), DEFAULTS.get(key, "")):
@@ -80,10 +82,10 @@ class Context:
                 places[section.place_of(key)] = section.path_of(key)
 
     def warn_of_ignored(self) -> None:
-        """Warn of each key once, however often it is there."""
+        """Emit one warning per ignored key, however often it occurs."""
         for (_, why), places in self._ignored.items():
             place, path = next(iter(places.items()))
-            more = f" ({len(places)} times in all)" if len(places) > 1 else ""
+            more = f" ({len(places)} occurrences)" if len(places) > 1 else ""
             self.problems.warn(place, path, f"has no effect: {why}{more}")
 
 

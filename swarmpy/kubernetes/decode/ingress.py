@@ -1,4 +1,4 @@
-"""Ingresses: which Service gets an HTTP request. One route for each backend."""
+"""Decodes an Ingress into one route per backend."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PATH_TYPES = {
 }
 NGINX = "nginx"
 _REST = re.compile(r"(/[^()]*?)/?\((?:/\|\$|/\|\$\)\(|\.\*)[()./|$*]*\)")
-"""/shop(/|$)(.*), as nginx is told to hand on what stands below /shop."""
+"""Matches paths such as /shop(/|$)(.*), which make nginx forward the part below /shop."""
 _PATTERN = re.compile(r"[][()*+?|^${}\\]")
 
 
@@ -46,7 +46,7 @@ def read_ingress(
     wishes = read_wishes(item)
     router = section.text("ingressClassName") or metadata.annotations.get(CLASS)
     if wishes.redirects is None:
-        wishes.redirects = router == NGINX  # that is its way
+        wishes.redirects = router == NGINX  # the default of ingress-nginx
     certificates = _certificates(section, metadata, wishes)
     routes: dict[bytes, RouteSpec] = {}
     for host, match, backend, filters in _rules(section, metadata, wishes):
@@ -104,7 +104,7 @@ def _paths(
         filters = _rewritten(entry, match, wishes)
         backend = entry.section("backend")
         if backend is None:
-            entry.fault("backend", "is missing", "a Service", "write it")
+            entry.fault("backend", "is missing", "a Service", "add it")
         else:
             yield match, _backend(backend, metadata), filters
     http.done()
@@ -132,7 +132,7 @@ def _backend(section: Reader, metadata: Metadata) -> RouteBackend:
 
 
 def _certificates(section: Reader, metadata: Metadata, wishes: Wishes) -> dict[str, RouteTls]:
-    """Return host -> its certificate, as `tls` says."""
+    """Return the TLS settings of each host in `tls`."""
     found = {}
     for entry in section.readers("tls"):
         secret = entry.text("secretName")
@@ -148,14 +148,14 @@ def _certificates(section: Reader, metadata: Metadata, wishes: Wishes) -> dict[s
 
 
 def _rewritten(entry: Reader, match: HttpMatch, wishes: Wishes) -> list[HttpFilter]:
-    """Let a path be matched and rewritten as nginx does; return what rewrites it."""
+    """Convert an nginx path pattern in `match` in place, and return the filters that rewrite it."""
     rest = _REST.fullmatch(match.path) if wishes.has_patterns else None
     if rest is not None:
         match.path, match.path_match = rest[1], PATH_MATCH_PREFIX
     elif wishes.has_patterns and _PATTERN.search(match.path):
         match.path, match.path_match = f"{ANY_CASE}{match.path}{REST}", PATH_MATCH_REGEX
         if wishes.rewrite_target is not None:
-            entry.fault("path", "cannot be rewritten", "one such as /shop(/|$)(.*)", "write it so")
+            entry.fault("path", "cannot be rewritten", "a pattern such as /shop(/|$)(.*)")
     if wishes.rewrite_target is None:
         return []
     prefix = re.sub(r"\$\d.*", "", wishes.rewrite_target)

@@ -1,4 +1,4 @@
-"""What annotations ask of an Ingress, in the words of ingress-nginx.
+"""Decodes the ingress-nginx annotations of an Ingress.
 
 Source: https://kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations/
 """
@@ -28,48 +28,48 @@ NGINX = "nginx.ingress.kubernetes.io/"
 CLASS = "kubernetes.io/ingress.class"
 ISSUERS = ("cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme")
 UNSAID = "swarmpy/also"
-"""On an Ingress that is printed: what its routes do that no annotation asks for."""
+"""Set on an encoded Ingress. Lists the route features that no annotation can express."""
 BALANCING = {"round_robin": BALANCING_ROUND_ROBIN, "ewma": BALANCING_PEAK_EWMA}
 BY_CLIENT = ("$remote_addr", "$binary_remote_addr")
 PROTOCOLS = {"HTTP": HTTP_VERSION_1, "GRPC": HTTP_VERSION_2}
 ALL, FRONT_PAGE = "^.*$", "^(https?://[^/]+)/?$"
-"""URLs that are redirected."""
+"""Regular expressions for the URLs to redirect."""
 ANY_CASE, REST = "(?i)", ".*"
-"""Around a pattern, as nginx takes it."""
+"""Prefix and suffix that make a path pattern match as it does in nginx."""
 BURST = 5
-"""How many times its rate a client may ask at once, unless it is said."""
+"""The default burst size, as a multiple of the rate limit."""
 IN_ORDER = ("ip_allow_list", "rate_limit", "redirect")
-"""Of filters: who may not ask is told nothing."""
+"""Access checks run first, so that a rejected client does not see a redirect."""
 GUARDS = (
     *("auth-tls-secret", "auth-url", "denylist-source-range", "global-rate-limit"),
     *("modsecurity-snippet",),
 )
-"""Without what these ask for, more people would get in than were meant to."""
+"""Unsupported annotations that restrict access. Ignoring one would admit too many clients."""
 
 
 @dataclass(slots=True)
 class Wishes:
-    """What holds for all routes of an Ingress."""
+    """Settings that apply to all routes of an Ingress."""
 
     rewrite_target: str | None = None
     has_patterns: bool = False
-    """Paths are regular expressions where they look like ones."""
+    """Paths that contain regex characters are treated as regular expressions."""
     redirects: bool | None = None
-    """Whether plain requests are sent to HTTPS; None where it is not said."""
+    """Whether HTTP requests are redirected to HTTPS. None if no annotation sets it."""
     is_issued: bool = False
-    """Its certificates are got by ACME."""
+    """Whether certificates are obtained through ACME."""
     priority: int = 0
     aliases: list[str] = field(default_factory=list)
     headers: list[HeaderMatch] = field(default_factory=list)
     filters: list[HttpFilter] = field(default_factory=list)
     passwords: str = ""
-    """The Secret that holds those which people are asked for, as `realm` says."""
+    """The name of the Secret with the basic auth credentials for `realm`."""
     realm: str = ""
     policy: BackendPolicy = field(default_factory=BackendPolicy)
 
 
 def read_wishes(item: Reader) -> Wishes:
-    """Read the annotations; those that change nothing here are named in a warning."""
+    """Read the annotations, and warn about those that have no effect."""
     wishes = Wishes()
     metadata = item.section("metadata")
     annotations = metadata.section("annotations") if metadata else None
@@ -79,15 +79,15 @@ def read_wishes(item: Reader) -> Wishes:
         if name in ISSUERS:
             wishes.is_issued = True
         elif name == UNSAID:
-            what = f"its routes have {annotations.text(name)}, which an Ingress cannot say"
-            annotations.fault(name, what, remedy="change them where they were written")
+            what = f"the routes use {annotations.text(name)}, which an Ingress cannot express"
+            annotations.fault(name, what, remedy="change the routes where they were defined")
         elif name == CLASS or short in COMPANIONS:
             pass
         elif short in READERS:
             READERS[short](annotations, name, wishes)
         elif short in GUARDS:
-            remedy = "remove it, if everybody may ask"
-            annotations.fault(name, "is not supported, and would keep people out", remedy=remedy)
+            remedy = "remove it only if all clients may have access"
+            annotations.fault(name, "restricts access but is not supported", remedy=remedy)
         elif "ingress" in name:
             path = annotations.path_of(name)
             annotations.problems.warn(annotations.place_of(name), path, "has no effect")
@@ -132,7 +132,7 @@ def _passwords(annotations: Reader, name: str, wishes: Wishes) -> None:
     annotations.choice(name, {"basic": True}, default=True)
     wishes.passwords = annotations.text(f"{NGINX}auth-secret")
     if not wishes.passwords:
-        annotations.fault(name, "lacks auth-secret", "the Secret with the passwords", "add it")
+        annotations.fault(name, "requires auth-secret", "the Secret with the passwords", "add it")
     wishes.realm = annotations.text(f"{NGINX}auth-realm")
 
 
@@ -180,14 +180,14 @@ def _aliases(annotations: Reader, name: str, wishes: Wishes) -> None:
 def _canary(annotations: Reader, name: str, wishes: Wishes) -> None:
     value = annotations.text(f"{name}-value", "always")
     wishes.headers.append(HeaderMatch(name=annotations.text(name), value=value))
-    wishes.priority = 1  # before the Ingress that it tries something out for
+    wishes.priority = 1  # takes precedence over the primary Ingress
 
 
 COMPANIONS = (
     *("auth-realm", "auth-secret", "canary", "canary-by-header-value"),
     *("limit-burst-multiplier", "session-cookie-name"),
 )
-"""Read with others."""
+"""Annotations that are read together with another one."""
 READERS: Mapping[str, Callable[[Reader, str, Wishes], None]] = {
     "affinity": _cookie,
     "allowlist-source-range": _allowed,
@@ -210,4 +210,4 @@ READERS: Mapping[str, Callable[[Reader, str, Wishes], None]] = {
     "use-regex": _patterns,
     "whitelist-source-range": _allowed,
 }
-"""By the name after nginx.ingress.kubernetes.io/."""
+"""Keyed by the name after nginx.ingress.kubernetes.io/."""

@@ -1,4 +1,4 @@
-"""Pods that are to end: Job and CronJob, and the bare Pod that nothing takes the place of."""
+"""Decodes Job, CronJob and standalone Pod."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ POLICIES = {
 }
 IGNORED = {
     "backoffLimitPerIndex": "failures of all pods are counted together",
-    "completionMode": "every pod of a job finds its JOB_COMPLETION_INDEX",
-    "managedBy": "the swarm runs it",
-    "manualSelector": "a job knows its own pods",
+    "completionMode": "every pod of a job gets JOB_COMPLETION_INDEX",
+    "managedBy": "the swarm manages all jobs",
+    "manualSelector": "a job tracks its pods without a selector",
     "maxFailedIndexes": "failures of all pods are counted together",
     "podFailurePolicy": "every failure counts",
-    "podReplacementPolicy": "a pod is replaced when it has ended",
-    "scheduling": "each pod is placed by itself",
-    "selector": "a job knows its own pods",
+    "podReplacementPolicy": "a pod is replaced after it has terminated",
+    "scheduling": "pods are scheduled individually",
+    "selector": "a job tracks its pods without a selector",
     "successPolicy": "a job is complete when all its pods are",
-    "suspend": "a job begins at once",
+    "suspend": "a job starts immediately",
 }
 
 
@@ -60,7 +60,7 @@ def read_job(item: Reader, metadata: Metadata, context: Context, asked: Asked) -
 def read_cron_job(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a CronJob; its schedule is UTC's unless it names a time zone."""
+    """Read a CronJob. Its schedule is in UTC unless it sets a time zone."""
     section = item.section("spec")
     if section is None:
         item.fault("spec", "is missing", "a schedule and a jobTemplate")
@@ -81,7 +81,7 @@ def read_cron_job(
     check_schedule(section, "timeZone", "@daily", cron_job.time_zone)
     template = section.section("jobTemplate")
     if template is None:
-        section.fault("jobTemplate", "is missing", "what each run is")
+        section.fault("jobTemplate", "is missing", "a Job template")
         return []
     of_runs = read_metadata(template, context, is_whole=False)
     job = ServiceSpec(labels=of_runs.labels or metadata.labels)
@@ -102,7 +102,7 @@ def _read_job_spec(
 ) -> PodScope:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "a template of pods")
+        item.fault("spec", "is missing", "a pod template")
         return PodScope(context, spec.name, metadata.namespace, {}, {})
     parallelism = section.integer("parallelism", 1)
     spec.replicated_job.parallelism = parallelism
@@ -116,8 +116,10 @@ def _read_job_spec(
     if spec.task.container_restart == CONTAINER_RESTART_ALWAYS:
         where, expected = section.section("template"), "restartPolicy: OnFailure or Never"
         if where is not None:
-            where.fault("spec", "has pods that never end", expected, "write it beside containers")
-    spec.ClearField("endpoint")  # nothing leads to what is to end
+            where.fault(
+                "spec", "restarts its containers forever", expected, "set it in the pod spec"
+            )
+    spec.ClearField("endpoint")  # jobs do not receive traffic
     spec.task.restart.condition = RESTART_CONDITION_ON_FAILURE
     section.done()
     return scope

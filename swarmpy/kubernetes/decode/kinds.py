@@ -1,4 +1,4 @@
-"""Every kind of Kubernetes that is known, and what reads it."""
+"""The supported Kubernetes kinds with their decoders, and the kinds that are skipped."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ Read: TypeAlias = Callable[[Reader, Metadata, Context, Asked], list[ObjectName]]
 class Kind:
     read: Read
     versions: tuple[str, ...]
-    """`apiVersion`s that it has or had, the present one first."""
+    """The accepted `apiVersion` values, the current one first."""
     has_colons: bool = False
-    """In its names: they are no names of hosts."""
+    """Whether names may contain colons, because they are not used as host names."""
 
 
 APPS = ("apps/v1", "apps/v1beta2", "apps/v1beta1")
@@ -82,24 +82,27 @@ KINDS: Mapping[str, Kind] = {
     "Namespace": Kind(read_namespace, ("v1",)),
 }
 LEFT_OUT: Mapping[str, str] = {
-    "StorageClass": "volumes are made by the engine of a node",
-    "IngressClass": "there is one router",
-    "RuntimeClass": "the engine's own runtime runs all pods",
-    "PodSecurityPolicy": "no pod is refused for its rights",
+    "StorageClass": "volumes are created by each node's container engine",
+    "IngressClass": "there is only one ingress router",
+    "RuntimeClass": "all pods use the container engine's default runtime",
+    "PodSecurityPolicy": "its restrictions are not enforced",
     "ResourceQuota": "namespaces have no quotas",
-    "LimitRange": "namespaces have no limits; write them into the pods",
-    "CustomResourceDefinition": "there are no other kinds than the built-in ones",
-    "APIService": "there are no other kinds than the built-in ones",
+    "LimitRange": "namespaces have no limits; set them on the containers",
+    "CustomResourceDefinition": "only built-in kinds are supported",
+    "APIService": "only built-in kinds are supported",
     **dict.fromkeys(
-        ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"), "nothing is asked"
+        ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"),
+        "admission webhooks are not called",
     ),
     **dict.fromkeys(
         ("Endpoints", "EndpointSlice"),
-        "a Service leads to the pods that it selects; use ExternalName for what is elsewhere",
+        "a Service routes to the pods that it selects; use ExternalName for external backends",
     ),
-    **dict.fromkeys(("CSIDriver", "CSINode", "VolumeAttachment"), "volumes are their engine's"),
-    **dict.fromkeys(("ControllerRevision", "Event", "Lease", "Node"), "the swarm makes its own"),
-    "PodTemplate": "write it into a workload",
-    "Kustomization": "apply what `kubectl kustomize DIRECTORY` prints",
+    **dict.fromkeys(
+        ("CSIDriver", "CSINode", "VolumeAttachment"), "the container engine manages volumes"
+    ),
+    **dict.fromkeys(("ControllerRevision", "Event", "Lease", "Node"), "the swarm creates its own"),
+    "PodTemplate": "put the template in a workload",
+    "Kustomization": "apply the output of `kubectl kustomize DIRECTORY`",
 }
-"""Kinds that are warned about, and why nothing is made of them."""
+"""Kind -> the reason why it is skipped with a warning."""

@@ -1,10 +1,8 @@
-"""From the text of manifests to one request: all faults at once, with file, line and column.
+"""Loads Kubernetes manifests into one apply request.
 
-Finds the texts of manifests: files, directories and standard input, as `-f` names them.
-
-Finds the object that the swarm would refuse, so that it is named with its place in the file.
-
-Says what became of each object of a manifest, in kubectl's words.
+All errors are reported together, each with its file, line and column. That includes the errors that
+the managers' validation would find. This module also reads the sources named by `-f` and translates
+the outcome of a request into kubectl's terms.
 """
 
 from __future__ import annotations
@@ -43,8 +41,10 @@ WORDS = {
 def results(
     objects: Iterable[AskedObject], changes: Iterable[StackChange]
 ) -> Iterator[tuple[str, str]]:
-    """Yield ("deployment.apps/web", "created") for each object. What became of it is what became of
-    the first thing that it is in the swarm; or it was changed, if another one was.
+    """Yield a pair such as ("deployment.apps/web", "created") for each object.
+
+    An object's outcome is that of its first swarm object, or "configured" if only another of its
+    swarm objects changed.
     """
     actions = {(change.kind, change.name): change.action for change in changes}
     for one in objects:
@@ -67,13 +67,13 @@ KINDS = {
     "roles": "role",
     "role_bindings": "role binding",
 }
-"""Field of a stack's spec -> what an object is called that is there."""
+"""StackSpec field -> the `ObjectName.kind` of its entries."""
 _LINE = re.compile(r"(\w+)\[(.+?)\]\.?(.*)")
-"""services[shop_web].task.containers[0].user: is wrong, expected another; correct it"""
+"""Matches a validation error such as `services[shop_web].task.containers[0].user: ...`."""
 
 
 def check_stacks(asked: Asked, problems: Problems) -> None:
-    """Record what the swarm would refuse of all that is asked for, at the objects that ask."""
+    """Run the managers' validation and record each error at the object that caused it."""
     objects = {(part.kind, part.name): one for one in asked.objects for part in one.parts}
     faults = [faults_of_stack(stack) for stack in asked.stacks.values()]
     for one in (*faults, faults_of_roles(asked.roles, asked.role_bindings)):
@@ -88,22 +88,24 @@ def check_stacks(asked: Asked, problems: Problems) -> None:
 
 
 ENDINGS = frozenset({".json", ".yaml", ".yml", ".ymal", ".yam"})
-"""Of files that are read in a directory; a slip of the pen hides none."""
+"""Extensions of the files that are read from a directory, including common typos."""
 
 
 def read_sources(files: Sequence[str], *, recursive: bool = False) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each file. `-` is standard input.
 
     Raises:
-        InvalidInput: no file is named, or a directory has none.
-        InvalidManifest: one cannot be read.
+        InvalidInput: no file is given, or a directory contains no manifest.
+        InvalidManifest: a file cannot be read.
     """
     if not files:
-        raise InvalidInput("no manifest was given", remedy="-f FILE")
+        raise InvalidInput("no manifest was given", remedy="use -f FILE")
     for name in files:
         path = Path(name)
         if name.startswith(("http://", "https://")):
-            raise InvalidInput(f"{name} is on another machine", remedy=f"curl -L {name} | ... -f -")
+            raise InvalidInput(
+                f"cannot read {name}: URLs are not supported", remedy=f"curl -L {name} | ... -f -"
+            )
         elif path.is_dir():
             yield from _in_directory(path, recursive=recursive)
         else:
@@ -114,15 +116,15 @@ def _in_directory(directory: Path, *, recursive: bool) -> Iterator[tuple[str, st
     found = directory.rglob("*") if recursive else directory.iterdir()
     files = sorted(path for path in found if path.suffix in ENDINGS and path.is_file())
     if not files:
-        hint = "" if recursive else "; -R looks below it, too"
-        raise InvalidInput(f"{directory} has no manifest in it", remedy=f"name a file{hint}")
+        hint = "" if recursive else ", or use -R to include subdirectories"
+        raise InvalidInput(f"{directory} contains no manifest", remedy=f"name a file{hint}")
     for path in files:
         yield str(path), read_text(path)
 
 
 _OF_HELM = re.compile(r"\{\{-? *(\.(Values|Release|Chart)\.|(include|template|if|with|range) )")
 _NEXT_IN_JSON = re.compile(r"(?<=\})(\s*\n)(?=\{)")
-"""Where an object ends and another begins, as jq writes them: YAML wants to be told."""
+"""The boundary between concatenated JSON objects, as jq prints them. YAML needs `---` there."""
 
 
 UNKNOWN_FIELD = "ignored unknown field"
@@ -152,7 +154,7 @@ class _Problems(Problems):
 class LoadedObjects:
     asked: Asked
     warnings: list[str]
-    """`file:line:col path: message`, for people; none of them stops anything."""
+    """Non-fatal problems, formatted as `file:line:col path: message`."""
 
 
 def load_objects(
@@ -163,12 +165,13 @@ def load_objects(
     new_ending: Callable[[], str] | None = None,
     unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> LoadedObjects:
-    """Return all that manifests ask for. `texts` are names of files, or what stands for them, and
-    their texts; `namespace` is that of objects without one; `values` fill in <NAME> and ${NAME}.
-    `new_ending` makes up the ends of names; without it each object must say its own.
+    """Decode manifests, given as (file name, text) pairs.
+
+    `namespace` applies to objects that specify none. `values` are substituted for <NAME> and
+    ${NAME}. `generate_suffix` completes a `generateName`; without it, every object needs a name.
 
     Raises:
-        InvalidManifest: every fault with its place; or there is no object.
+        InvalidManifest: lists every error with its position, or there is no object.
     """
     problems = _Problems(unknown_fields)
     context = Context(problems, namespace, new_ending)
@@ -183,7 +186,7 @@ def load_objects(
             if _OF_HELM.search(text):
                 remedy = "render it first: helm template CHART | swarmpy apply -f -"
                 raise InvalidManifest(
-                    f"{wrong.message}: a template of Helm's", remedy=remedy
+                    f"{wrong.message}: this looks like a Helm template", remedy=remedy
                 ) from wrong
             raise
     found = list(_newest(documents, context))
@@ -213,7 +216,7 @@ def _documents(text: str, file: str, problems: Problems) -> list[Value]:
 
 
 def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:
-    """Yield each object once: of those that are there again, as it is written last."""
+    """Yield each object once. If it is defined more than once, the last definition wins."""
     found: dict[tuple[str, ...], Value] = {}
     for document in documents:
         if is_nothing(document):
@@ -221,14 +224,14 @@ def _newest(documents: Iterable[Value], context: Context) -> Iterator[Value]:
         identity = _identity(document, context)
         if identity in found:
             first = found.pop(identity).place
-            message = f"is there again; what {first} says is passed over"
+            message = f"is defined again; the definition at {first} is ignored"
             context.problems.warn(document.place, "/".join(identity[1:]), message)
         found[identity] = document
     yield from found.values()
 
 
 def _identity(document: Value, context: Context) -> tuple[str, ...]:
-    """Return group, kind, namespace and name; of what has none, its place."""
+    """Return group, kind, namespace and name, or the position of an object without a name."""
     metadata = _at(document, "metadata")
     name = _text(_at(metadata, "name"))
     if not name:
@@ -239,7 +242,7 @@ def _identity(document: Value, context: Context) -> tuple[str, ...]:
 
 
 def _is_named_by_none(document: Value) -> bool:
-    """Say whether no pod has to know of an object when it is read itself."""
+    """Sort key that puts PriorityClasses first, because pods look them up while being decoded."""
     return _text(_at(document, "kind")) != "PriorityClass"
 
 

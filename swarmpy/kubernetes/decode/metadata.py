@@ -1,7 +1,4 @@
-"""The metadata of an object: its name, its namespace, and what it is labelled with.
-
-Label selectors: {matchLabels: {...}, matchExpressions: [...]}.
-"""
+"""Decodes object metadata and label selectors (matchLabels and matchExpressions)."""
 
 from __future__ import annotations
 
@@ -31,7 +28,7 @@ OPERATORS = {
 
 
 def read_selector(item: Reader, key: str) -> LabelSelector:
-    """Return the selector under `key`; an absent one asks for nothing."""
+    """Return the selector under `key`. An absent selector has no requirements."""
     found = LabelSelector()
     section = item.section(key)
     if section is None:
@@ -72,10 +69,10 @@ WRITTEN_BY_MACHINES = (
     "selfLink",
     "uid",
 )
-"""Besides what people write. A name that is there is not made up."""
+"""Metadata fields that a cluster sets. They are accepted and ignored."""
 IGNORED = {
-    "finalizers": "nothing waits for them",
-    "ownerReferences": "objects go when they are deleted themselves",
+    "finalizers": "deletion does not wait for finalizers",
+    "ownerReferences": "objects are not deleted with their owners",
 }
 REWRITTEN = frozenset(
     {"deployment.kubernetes.io/revision", "kubectl.kubernetes.io/last-applied-configuration"}
@@ -92,19 +89,19 @@ class Metadata:
 
     @property
     def stored_name(self) -> str:
-        """What the object is called in the swarm."""
+        """The object's name in the swarm."""
         return f"{self.namespace}_{self.name}"
 
     @property
     def notes(self) -> dict[str, str]:
-        """The annotations that are kept: all that no program writes anew each time."""
+        """The annotations to store: all except those that tools rewrite on every change."""
         return {key: self.annotations[key] for key in self.annotations if key not in REWRITTEN}
 
 
 def read_metadata(
     item: Reader, context: Context, *, is_whole: bool = True, has_colons: bool = False
 ) -> Metadata:
-    """Return what `metadata` says. Of a template, which is no object, it need not say a name."""
+    """Read `metadata`. For a template, pass `require_name=False`."""
     section = item.section("metadata")
     if section is None:
         if is_whole:
@@ -135,8 +132,8 @@ def _texts(section: Reader, key: str) -> dict[str, str]:
 def _check_name(section: Reader, metadata: Metadata, *, has_colons: bool) -> None:
     if not metadata.name:
         is_open = section.has("generateName")
-        what = "is left to be made up" if is_open else "is missing"
-        remedy = "write it, or use create" if is_open else "write it"
+        what = "is missing, and generateName cannot be used here" if is_open else "is missing"
+        remedy = "add it or use create" if is_open else "add it"
         section.fault("name", what, "the object's name", remedy)
     elif has_colons and ROLE_NAME.fullmatch(metadata.name):
         pass
@@ -144,5 +141,5 @@ def _check_name(section: Reader, metadata: Metadata, *, has_colons: bool) -> Non
         expected = "lower-case letters, digits, '-' and '.'"
         section.fault("name", f"found {metadata.name!r}", expected, "rename it")
     elif not NAME.fullmatch(metadata.stored_name):
-        what = f"is {len(metadata.stored_name)} characters long with its namespace"
+        what = f"is {len(metadata.stored_name)} characters long including its namespace"
         section.fault("name", what, "at most 63", "shorten it")

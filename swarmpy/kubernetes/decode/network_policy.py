@@ -1,4 +1,4 @@
-"""NetworkPolicies: who may talk to whom."""
+"""Decodes NetworkPolicy."""
 
 from __future__ import annotations
 
@@ -57,12 +57,14 @@ def _rules(section: Reader, key: str, peers: str) -> Iterator[PolicyRule]:
 
 
 def _peer(item: Reader) -> PolicyPeer:
-    """Read one peer: other pods of the namespace, unless it selects namespaces."""
+    """Read one peer. It selects pods in the policy's namespace unless it has a
+    namespaceSelector.
+    """
     peer = PolicyPeer()
     block = item.section("ipBlock")
     if block is not None:
         peer.subnet = block.text("cidr")
-        getattr(peer, "except").extend(block.texts("except"))  # a word of Python's
+        getattr(peer, "except").extend(block.texts("except"))  # `except` is a Python keyword
         block.done()
         return peer
     peer.tasks.CopyFrom(read_selector(item, "podSelector"))

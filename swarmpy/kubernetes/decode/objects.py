@@ -1,6 +1,7 @@
-"""Which fields an object may have: its own reader says so when it meets one that nobody knows.
+"""Decodes one manifest object of any kind, and lists the fields that a decoder accepts.
 
-Reads one object of a manifest, whatever its kind.
+The field list is used by `kubectl explain`. It is found by decoding a minimal object with one
+unknown field, for which the decoder reports the fields that it knows.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ LIST = "List"
 
 
 def read_object(value: Value, context: Context, asked: Asked) -> None:
-    """Add to `asked` what an object, or each of a list, asks for."""
+    """Add an object, or each item of a List, to `builder`."""
     item = Reader(value, "", context.problems)
     name, version = item.text("kind"), item.text("apiVersion")
     if name.endswith(LIST) and item.has("items"):
@@ -38,25 +39,25 @@ def read_object(value: Value, context: Context, asked: Asked) -> None:
     name, kind = found
     metadata = read_metadata(item, context, has_colons=kind.has_colons)
     parts = kind.read(item, metadata, context, asked)
-    item.value("status")  # what a cluster once wrote
+    item.value("status")  # set by a cluster; ignored
     item.done()
     shown = _shown(name, version)
     asked.objects.append(AskedObject(shown, metadata.name, item.place, tuple(parts)))
 
 
 def _shown(name: str, version: str) -> str:
-    """Return what kubectl calls a kind: "deployment.apps"."""
+    """Return kubectl's name for a kind, such as "deployment.apps"."""
     group = version.rpartition("/")[0]
     return name.lower() + (f".{group}" if group else "")
 
 
 def _kind(item: Reader, name: str, version: str) -> tuple[str, Kind] | None:
-    """Return the kind that is meant; None when there is none, which is then recorded."""
+    """Return the kind's name and decoder, or record an error or warning and return None."""
     if not _says_what(item, name, version):
         return None
     group = version.rpartition("/")[0]
     if "." in group and not any(version in kind.versions for kind in KINDS.values()):
-        _leave_out(item, name, LEFT_OUT.get(name, f"the swarm has no objects of {group}"))
+        _leave_out(item, name, LEFT_OUT.get(name, f"the API group {group} is not supported"))
         return None
     if name in LEFT_OUT:
         _leave_out(item, name, LEFT_OUT[name])
@@ -71,7 +72,7 @@ def _kind(item: Reader, name: str, version: str) -> tuple[str, Kind] | None:
     kind = KINDS[meant]
     if version not in kind.versions:
         remedy = f"write {kind.versions[0]}"
-        item.fault("apiVersion", f"{version!r} has no {meant}", remedy=remedy)
+        item.fault("apiVersion", f"{version!r} is not a valid version for {meant}", remedy=remedy)
         return None
     return meant, kind
 
@@ -79,32 +80,32 @@ def _kind(item: Reader, name: str, version: str) -> tuple[str, Kind] | None:
 def _says_what(item: Reader, name: str, version: str) -> bool:
     if item.has("services"):
         remedy = "deploy it as a stack: swarmpy stack deploy -c FILE NAME"
-        item.fault("services", "is of a Compose file", "an object of Kubernetes", remedy)
+        item.fault("services", "belongs to a Compose file", "a Kubernetes object", remedy)
         return False
     if item.has("resources") and not name:
         remedy = LEFT_OUT["Kustomization"]
-        item.fault("resources", "is of kustomize", "an object of Kubernetes", remedy)
+        item.fault("resources", "belongs to a kustomization", "a Kubernetes object", remedy)
         return False
     for key, text, example in (("kind", name, "Deployment"), ("apiVersion", version, "apps/v1")):
         if not text:
-            item.fault(key, "is missing", f"the object's, such as {example}", "write it")
+            item.fault(key, "is missing", f"a value such as {example}", "add it")
     return bool(name and version)
 
 
 def _near(name: str) -> str | None:
-    """Return the kind that differs by case, a plural or a slip of the pen."""
+    """Return the kind that differs from `name` only by case, a plural or a typo."""
     by_lower = {kind.lower(): kind for kind in KINDS}
     near = difflib.get_close_matches(name.lower(), by_lower, n=1, cutoff=0.85)
     return by_lower[near[0]] if near else None
 
 
 def _leave_out(item: Reader, name: str, why: str) -> None:
-    item.problems.warn(item.place_of("kind"), "kind", f"{name} is left out: {why}")
+    item.problems.warn(item.place_of("kind"), "kind", f"{name} is skipped: {why}")
 
 
 UNKNOWN = "?"
 OTHERS = {"services"}
-"""Looked for, to tell a Compose file from a manifest."""
+"""Keys that are only read to detect a Compose file."""
 _POD = {"spec": {"containers": [{"name": "a", "image": "b"}]}}
 _PODS = {"spec": {"template": _POD}}
 LEAST: dict[str, dict[str, Any]] = {
@@ -113,11 +114,11 @@ LEAST: dict[str, dict[str, Any]] = {
     **dict.fromkeys(("DaemonSet", "StatefulSet"), _PODS),
     "CronJob": {"spec": {"schedule": "@daily", "jobTemplate": _PODS}},
 }
-"""Kind -> what an object must have for its reader to come to the rest."""
+"""Kind -> the minimal object with which its decoder reaches all other fields."""
 
 
 class _Listening(Problems):
-    """Hears which fields there are where the unknown one stands."""
+    """Captures the known fields at the position of the probe key."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -129,10 +130,10 @@ class _Listening(Problems):
 
 
 def known_fields(kind: str, path: Sequence[str]) -> list[str]:
-    """Return the fields below a path, or of the object itself; none where there is a plain value.
+    """Return the fields below a path, or the top-level fields. A scalar field has none.
 
     Raises:
-        InvalidManifest: there is no such field.
+        InvalidManifest: the path does not exist.
     """
     found = _heard(kind, []) or []
     way: list[tuple[str, bool]] = []
@@ -151,7 +152,7 @@ def known_fields(kind: str, path: Sequence[str]) -> list[str]:
 
 
 def _heard(kind: str, way: Sequence[tuple[str, bool]]) -> list[str] | None:
-    """Return what is known at the end of a way of fields, each with whether it holds a list."""
+    """Return the known fields at a path of (field name, whether it is a list) steps."""
     one: dict[str, Any] = {"apiVersion": KINDS[kind].versions[0], "kind": kind}
     one |= {"metadata": {"name": "x"}, **copy.deepcopy(LEAST.get(kind, {}))}
     value: Any = one

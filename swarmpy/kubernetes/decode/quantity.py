@@ -1,4 +1,4 @@
-"""Amounts as Kubernetes writes them: 100m, 0.5, 128Mi, 1G, 12e6.
+"""Parses Kubernetes quantities: 100m, 0.5, 128Mi, 1G, 12e6.
 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/
 """
@@ -19,7 +19,7 @@ _FACTORS = {
 
 
 def quantity(text: str) -> Decimal | None:
-    """Return the amount that `text` means; None when it means none, or less than nothing."""
+    """Parse a quantity. Return None if it is invalid or negative."""
     match = _QUANTITY.fullmatch(text) if len(text) <= 64 else None
     if match is None or (match[2] and match[3]):
         return None
@@ -27,17 +27,17 @@ def quantity(text: str) -> Decimal | None:
 
 
 def nano_cpus(text: str) -> int | None:
-    """Return billionths of a core."""
+    """Parse a CPU quantity into billionths of a core."""
     found = quantity(text)
     return None if found is None else _bounded(found * 10**9)
 
 
 def whole(text: str) -> int | None:
-    """Return an amount that is counted, such as bytes, rounded up."""
+    """Parse a quantity, such as bytes, into an integer, rounding up."""
     found = quantity(text)
     return None if found is None else _bounded(found)
 
 
 def _bounded(amount: Decimal) -> int | None:
-    """Return it rounded up; None when no field holds so much."""
+    """Round up. Return None if the amount is too large to store."""
     return ceil(amount) if amount < MOST else None

@@ -1,4 +1,4 @@
-"""ServiceAccounts, Roles and RoleBindings, and those of them that hold in all namespaces."""
+"""Decodes ServiceAccount, Role, ClusterRole, RoleBinding and ClusterRoleBinding."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from swarmpy.pb.control_pb2 import ObjectName
 
 SYSTEM = "system:"
 OF_ACCOUNT = {
-    "secrets": "a token is made when it is asked for: create token NAME",
-    "imagePullSecrets": "nodes log in to registries: swarmpy registry login",
-    "automountServiceAccountToken": "pods are given no token",
+    "secrets": "tokens are created on demand with `create token NAME`",
+    "imagePullSecrets": "set registry credentials with `swarmpy registry login`",
+    "automountServiceAccountToken": "pods get no service account token",
 }
-OF_ROLE = {"aggregationRule": "write the rules into the role"}
+OF_ROLE = {"aggregationRule": "list the rules in the role itself"}
 
 
 def read_service_account(
@@ -68,7 +68,7 @@ def _role(item: Reader, stored_name: str, metadata: Metadata, context: Context) 
 
 def _rules(item: Reader, context: Context) -> Iterator[AccessRule]:
     for rule in item.readers("rules"):
-        context.ignore(rule, {"nonResourceURLs": "managers answer no URLs"})
+        context.ignore(rule, {"nonResourceURLs": "rules only apply to resources"})
         found = AccessRule(
             verbs=rule.texts("verbs"),
             groups=rule.texts("apiGroups"),
@@ -83,7 +83,7 @@ def _binding(item: Reader, stored_name: str, metadata: Metadata) -> RoleBindingS
     spec = RoleBindingSpec(name=stored_name, labels=metadata.labels)
     role = item.section("roleRef")
     if role is None:
-        item.fault("roleRef", "is missing", "the role that is bound: {kind: Role, name: NAME}")
+        item.fault("roleRef", "is missing", "the role to bind, as {kind: Role, name: NAME}")
         return spec
     role.text("apiGroup")
     prefix = stored_name.removesuffix(metadata.name)
@@ -107,5 +107,5 @@ def _add_subject(spec: RoleBindingSpec, subject: Reader, namespace: str) -> None
         case _:
             spec.users.append(name)
     if not name.startswith(SYSTEM):
-        what = f"nobody is called {name!r} here: give each person a ServiceAccount"
+        what = f"no user or group {name!r} exists; create a ServiceAccount for each person"
         subject.problems.warn(subject.place_of("name"), subject.path_of("name"), what)

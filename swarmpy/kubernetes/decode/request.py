@@ -1,15 +1,14 @@
-"""Namespaces: the stacks of the same names.
+"""Collects decoded objects into one ApplyObjectsRequest, and resolves references between them.
 
-All that manifests ask for, gathered object by object until it is sent as one request.
+These steps need more than one object:
 
-What an autoscaler aims at: use of cpu and memory, as a share of what pods request.
+- Ports that a Service targets are added to the workloads that it selects. In Kubernetes,
+  `containerPort` is only informational; in the swarm, other nodes can reach a task only on the
+  ports that its service declares.
+- Basic auth for an Ingress comes from the htpasswd lines under `auth` in a Secret.
+- An autoscaler's average-value target becomes a ratio of what the pods request.
 
-Who may use an Ingress: the lines of htpasswd in a Secret, under `auth`.
-
-Opens the ports that Services lead to and pods do not declare.
-
-In Kubernetes `containerPort` only tells people something. In the swarm a task answers other nodes
-at the ports that its service names: those are added which Services of the same manifests lead to.
+A Namespace becomes the stack of the same name.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, AutoscaleConfig, PortConfi
 
 
 def open_undeclared(stacks: Iterable[StackSpec]) -> None:
-    """Add to each workload the ports by number that it does not have."""
+    """Add to each workload the numeric target ports of its Services that it does not declare."""
     for stack in stacks:
         for balancer in stack.load_balancers:
             for service in _behind(balancer, stack.services):
@@ -60,7 +59,7 @@ def _behind(balancer: LoadBalancerSpec, services: Collection[ServiceSpec]) -> It
 
 
 def _targets(balancer: LoadBalancerSpec) -> list[tuple[Protocol.ValueType, int]]:
-    """Return protocol and number of the containers' ports, each once."""
+    """Return the distinct (protocol, port) pairs of the numeric target ports."""
     numbered = (port for port in balancer.ports if not port.target_name)
     return list(dict.fromkeys((port.protocol, port.target or port.port) for port in numbered))
 
@@ -70,7 +69,7 @@ KEY = "auth"
 
 @dataclass(frozen=True, slots=True)
 class Lock:
-    """Routes that ask for passwords, which a Secret of the same manifests holds."""
+    """Routes that require basic auth, with credentials from a Secret in the same manifests."""
 
     routes: frozenset[str]
     secret: str
@@ -79,10 +78,10 @@ class Lock:
 
 
 def hand_out_passwords(stacks: Collection[StackSpec], locks: Iterable[Lock]) -> None:
-    """Give each route that asks for passwords those of its Secret.
+    """Add a basic auth filter, with the users from its Secret, to each route that needs one.
 
     Raises:
-        InvalidManifest: the Secret is not among the stacks', or is another kind of one.
+        InvalidManifest: the Secret is not in the manifests or has no `auth` key.
     """
     secrets = {one.name: one for stack in stacks for one in stack.secrets}
     routes = {route.name: route for stack in stacks for route in stack.routes}
@@ -92,7 +91,7 @@ def hand_out_passwords(stacks: Collection[StackSpec], locks: Iterable[Lock]) -> 
         if not users:
             name = lock.secret.partition("_")[2]
             what = f"{lock.place} metadata.annotations: no Secret {name!r} with the key {KEY!r}"
-            raise InvalidManifest(what, remedy="give its manifest, too")
+            raise InvalidManifest(what, remedy="include the Secret in the same manifests")
         auth = BasicAuth(users=users, realm=lock.realm, keep_header=True)
         for route in (routes[name] for name in lock.routes):
             others = [one for one in route.filters if not one.HasField("basic_auth")]
@@ -101,16 +100,16 @@ def hand_out_passwords(stacks: Collection[StackSpec], locks: Iterable[Lock]) -> 
 
 
 RESOURCES = {"cpu": (nano_cpus, "nano_cpus"), "memory": (whole, "memory_bytes")}
-"""Name of a resource -> how an amount of it is read, and where pods say what they request."""
+"""Resource name -> its quantity parser and its field in the pod's reservations."""
 KINDS = {"Resource": "resource", "ContainerResource": "containerResource"}
 OF_CONTAINER = {"container": "all containers of a pod are counted together"}
 OTHERS = ("Pods", "Object", "External")
-"""What programs of others measure."""
+"""Metric types that need a custom or external metrics provider."""
 
 
 @dataclass(frozen=True, slots=True)
 class Average:
-    """An amount that each pod is to use, which is a share once it is known what pods request."""
+    """An averageValue target, which becomes a ratio once the pods' requests are known."""
 
     resource: str
     amount: int
@@ -119,20 +118,21 @@ class Average:
 
 
 def read_metrics(section: Reader, config: AutoscaleConfig, context: Context) -> list[Average]:
-    """Fill in the shares; return the amounts. Metrics that nobody measures here have no effect as
-    long as there are others.
+    """Set the utilization targets in `config` and return the average-value targets.
+
+    Unsupported metrics are ignored with a warning if there is also a supported one.
     """
     metrics = [Reader(value, path, section.problems) for path, value in section.items("metrics")]
     is_other = [metric.text("type") in OTHERS for metric in metrics]
     averages: list[Average] = []
     for metric, other in zip(metrics, is_other, strict=True):
         if other and not all(is_other):
-            context.ignore(metric, {"type": "nodes measure cpu and memory alone"})
+            context.ignore(metric, {"type": "only cpu and memory are measured"})
             continue
         kind = metric.text("type", "Resource")
         source = metric.section(KINDS[kind]) if kind in KINDS else None
         if source is None:
-            expected = "Resource, of cpu or memory: nothing else is measured"
+            expected = "Resource (only cpu and memory are measured)"
             metric.fault("type", f"is {kind}", expected)
             continue
         context.ignore(source, OF_CONTAINER)
@@ -165,14 +165,14 @@ def _read_aim(source: Reader, config: AutoscaleConfig) -> Iterable[Average]:
     elif amount:
         yield Average(name, amount, holder.place_of(value), holder.path_of(value))
     else:
-        what = "a share of what pods request, such as 70"
+        what = "a percentage of the pods' requests, such as 70"
         source.fault("target", "has no averageUtilization", what)
 
 
 def aim_at_averages(
     stacks: Iterable[StackSpec], averages: Sequence[tuple[ServiceCare, Average]], problems: Problems
 ) -> None:
-    """Turn amounts into shares of what the pods that are scaled request."""
+    """Convert average-value targets into ratios of the scaled pods' requests."""
     services = {one.name: one for stack in stacks for one in stack.services}
     for care, average in averages:
         service = services.get(care.service)
@@ -182,29 +182,29 @@ def aim_at_averages(
             ratio = average.amount / request
             setattr(care.autoscale, f"{average.resource}_ratio", ratio)
         else:
-            what = f"its pods request no {average.resource} in these manifests"
-            remedy = "write resources.requests, or averageUtilization here"
+            what = f"the target's pods request no {average.resource} in these manifests"
+            remedy = "set resources.requests or use averageUtilization"
             problems.add(average.place, average.path, what, remedy=remedy)
 
 
 PODS = "pods"
-"""The network that all pods are on, of whichever namespace: Kubernetes knows one."""
+"""The network of all pods in all namespaces, as Kubernetes has a single pod network."""
 HOST = "host"
 SHARED = {
     PODS: NetworkSpec(name=PODS, subnet="10.244.0.0/16"),
     HOST: NetworkSpec(name=HOST, driver="host"),
 }
-"""Networks of no stack, made where there is none of their name. Pods are more than fit into the
-subnet that a network is given without asking.
+"""Networks outside any stack, created if missing. The pod network has an explicit subnet, because
+the default size is too small.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class AskedObject:
-    """One object of a manifest, and what it is in the swarm."""
+    """One object of a manifest, and the swarm objects that it becomes."""
 
     kind: str
-    """As kubectl says it: "deployment.apps"."""
+    """In kubectl's form, such as "deployment.apps"."""
     name: str
     place: Place
     parts: tuple[ObjectName, ...]
@@ -212,7 +212,7 @@ class AskedObject:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A PersistentVolume: what a claim may turn out to be."""
+    """A PersistentVolume that a claim in the same manifests can bind to."""
 
     name: str
     storage_class: str
@@ -223,10 +223,10 @@ class Offer:
 @dataclass(frozen=True, slots=True)
 class Claim:
     spec: VolumeSpec
-    """Written to when it is bound."""
+    """Modified in place when the claim is bound."""
     storage_class: str
     volume: str
-    """Name of the PersistentVolume that it asks for; "" for any."""
+    """The name of the requested PersistentVolume, or "" for any."""
 
 
 @dataclass(slots=True)
@@ -234,33 +234,33 @@ class Asked:
     objects: list[AskedObject] = field(default_factory=list)
     stacks: dict[str, StackSpec] = field(default_factory=dict)
     declared: list[str] = field(default_factory=list)
-    """Namespaces that are objects themselves."""
+    """Namespaces that are defined by a Namespace object."""
     networks: set[str] = field(default_factory=set)
     care: list[ServiceCare] = field(default_factory=list)
     averages: list[tuple[ServiceCare, Average]] = field(default_factory=list)
-    """Amounts that autoscalers aim at, and where each is to be a share."""
+    """Average-value targets, each with the autoscaler that gets the resulting ratio."""
     unsized: list[str] = field(default_factory=list)
-    """Services whose manifest leaves their size open."""
+    """Services whose manifest omits `replicas`."""
     claims: list[Claim] = field(default_factory=list)
     offers: list[Offer] = field(default_factory=list)
     locks: list[Lock] = field(default_factory=list)
     roles: list[RoleSpec] = field(default_factory=list)
-    """Of no namespace, as are these bindings."""
+    """ClusterRoles. `role_bindings` holds the ClusterRoleBindings."""
     role_bindings: list[RoleBindingSpec] = field(default_factory=list)
 
     def stack(self, metadata: Metadata) -> StackSpec:
-        """Return the stack that an object is in, to add to."""
+        """Return the mutable spec of the object's stack, adding it if needed."""
         return self.stacks.setdefault(metadata.namespace, StackSpec(name=metadata.namespace))
 
     def note_networks(self, task: TaskSpec) -> None:
-        """Have the shared networks made that a task is on."""
+        """Record the shared networks that a task uses, so that they are created."""
         self.networks.update({one.network for one in task.networks} & set(SHARED))
 
     def request(self) -> ApplyObjectsRequest:
-        """Return the call that makes or changes all of it.
+        """Return the request that creates or updates all objects.
 
         Raises:
-            InvalidManifest: a Secret is missing that is needed now.
+            InvalidManifest: a Secret that an Ingress needs for basic auth is missing.
         """
         hand_out_passwords(self.stacks.values(), self.locks)
         open_undeclared(self.stacks.values())

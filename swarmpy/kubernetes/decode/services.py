@@ -1,7 +1,7 @@
-"""Services: a name and an address that lead to all pods with certain labels.
+"""Decodes a Service into a load balancer.
 
-Tells of Services that ask for one port of the nodes: here no Service has an address of its own
-outside, as a cloud would give it.
+Unlike in a cloud, a Service has no external address of its own. Published ports are opened on every
+node, so two Services that publish the same port cause a warning.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from swarmpy.pb.types_pb2 import PROTOCOL_TCP, Protocol
 
 
 def warn_of_shared_ports(asked: Asked, problems: Problems) -> None:
-    """Warn of each Service whose port another one before it publishes."""
+    """Warn about each Service that publishes a port that an earlier one already publishes."""
     objects = {part.name: one for one in asked.objects for part in one.parts}
     balancers = (one for stack in asked.stacks.values() for one in stack.load_balancers)
     holders: dict[tuple[Protocol.ValueType, int], str] = {}
@@ -35,8 +35,8 @@ def warn_of_shared_ports(asked: Asked, problems: Problems) -> None:
                 continue
             holder = holders.setdefault((port.protocol, port.published), balancer.name)
             if holder != balancer.name:
-                what = f"port {port.published} of the nodes is that of {objects[holder].name}"
-                help_ = "write another, or lead to both by an Ingress"
+                what = f"node port {port.published} is already used by {objects[holder].name}"
+                help_ = "use another port, or route to both with an Ingress"
                 problems.warn(objects[balancer.name].place, "spec.ports", f"{what}: {help_}")
 
 
@@ -48,15 +48,15 @@ AFFINITY_S = 10_800
 HEADLESS = "None"
 ANYBODY = {"0.0.0.0/0", "::/0"}
 IGNORED = {
-    "allocateLoadBalancerNodePorts": "a port that is published answers on every node",
-    "clusterIPs": "its address is chosen by the swarm",
-    "healthCheckNodePort": "nodes tell each other who has a pod",
-    "internalTrafficPolicy": "every ready pod is reached",
+    "allocateLoadBalancerNodePorts": "a published port is open on every node",
+    "clusterIPs": "the swarm assigns the address",
+    "healthCheckNodePort": "nodes track each other's pods directly",
+    "internalTrafficPolicy": "traffic goes to all ready pods",
     "ipFamilies": "addresses are IPv4",
     "ipFamilyPolicy": "addresses are IPv4",
-    "loadBalancerClass": "every node answers",
-    "topologyKeys": "every ready pod is reached",
-    "trafficDistribution": "every ready pod is reached",
+    "loadBalancerClass": "every node acts as the load balancer",
+    "topologyKeys": "traffic goes to all ready pods",
+    "trafficDistribution": "traffic goes to all ready pods",
 }
 
 
@@ -79,7 +79,7 @@ def read_service(
     if kind == "ExternalName":
         spec.external_name = section.text("externalName")
         if not spec.external_name:
-            section.fault("externalName", "is missing", "the name that is meant", "write it")
+            section.fault("externalName", "is missing", "a DNS name", "add it")
     _read_address(section, spec, context)
     spec.external_addresses.extend(
         dict.fromkeys(filter(None, [*section.texts("externalIPs"), section.text("loadBalancerIP")]))
@@ -87,13 +87,13 @@ def read_service(
     for port in section.readers("ports"):
         spec.ports.append(_port(port, kind))
         if kind == "LoadBalancer":
-            context.ignore(port, {"nodePort": "every node answers at the port itself"})
+            context.ignore(port, {"nodePort": "every node listens on the Service port itself"})
     spec.client_address = section.choice("externalTrafficPolicy", ADDRESSES, CLIENT_ADDRESS_KEPT)
     spec.affinity_s = _affinity_s(section)
     spec.unready = section.boolean("publishNotReadyAddresses")
     if not set(section.texts("loadBalancerSourceRanges")) <= ANYBODY:
-        what = "is not supported, and would keep people out"
-        section.fault("loadBalancerSourceRanges", what, remedy="say it in a NetworkPolicy instead")
+        what = "restricts access but is not supported"
+        section.fault("loadBalancerSourceRanges", what, remedy="use a NetworkPolicy instead")
     context.ignore(section, IGNORED)
     section.done()
     asked.stack(metadata).load_balancers.append(spec)
@@ -105,11 +105,11 @@ def _read_address(section: Reader, spec: LoadBalancerSpec, context: Context) -> 
     if address == HEADLESS:
         spec.mode = ENDPOINT_MODE_DNS
     elif address:
-        context.ignore(section, {"clusterIP": "its address is chosen by the swarm"})
+        context.ignore(section, {"clusterIP": "the swarm assigns the address"})
 
 
 def _affinity_s(section: Reader) -> float:
-    """Return 0 where each connection may reach another pod."""
+    """Return the session affinity timeout, or 0 if there is no session affinity."""
     wanted = section.choice("sessionAffinity", AFFINITIES, default=False)
     config = section.section("sessionAffinityConfig")
     client = None if config is None else config.section("clientIP")
@@ -123,8 +123,8 @@ def _affinity_s(section: Reader) -> float:
 
 
 def _port(port: Reader, kind: str) -> BalancedPort:
-    """Return one port. That of a LoadBalancer answers on every node as it is: there is no other
-    machine in front.
+    """Read one port. A LoadBalancer publishes it unchanged on every node, because there is no
+    external load balancer.
     """
     found = BalancedPort(
         name=port.text("name"),
@@ -132,10 +132,10 @@ def _port(port: Reader, kind: str) -> BalancedPort:
         port=port.integer("port", 1, least=1),
     )
     found.target, found.target_name = read_port(port, "targetPort")
-    port.text("appProtocol")  # a hint for others
+    port.text("appProtocol")  # informational only
     node_port = port.integer("nodePort", 1, least=1) if port.has("nodePort") else 0
     found.published = found.port if kind == "LoadBalancer" else node_port
     found.publish = kind in PUBLISHED
     if not port.has("port"):
-        port.fault("port", "is missing", "the port that the Service answers on", "write it")
+        port.fault("port", "is missing", "the port that the Service listens on", "add it")
     return found

@@ -42,7 +42,7 @@ All other fields hold names, numbers or keywords, which are invalid with ` //` i
 """
 OBVIOUS_COMMENT = re.compile(r"(?<=\S)(?:(?:\s{2,}|\t)//|\s//(?!\S)).*", re.DOTALL)
 """`a // b` and `a   //b`, but not `mount //nas/media`."""
-REMOVED = "// begins no comment in YAML; it was read as one, write #"
+REMOVED = "// was treated as a comment, but YAML comments start with #"
 KEPT = "// is part of this value; write # for a comment, or quote the value"
 
 _ANY_COMMENT = re.compile(r"(?<=\S)\s+//.*", re.DOTALL)

@@ -1,4 +1,4 @@
-"""StatefulSets: pods with lasting names, each with volumes of its own."""
+"""Decodes StatefulSet: pods with stable names and their own volumes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def read_stateful_set(
 ) -> list[ObjectName]:
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "what it keeps running")
+        item.fault("spec", "is missing", "a pod template")
         return []
     spec = new_service(metadata)
     spec.stateful.replicas = section.integer("replicas", 1)
@@ -45,7 +45,7 @@ def read_stateful_set(
         spec.stateful.first_ordinal = ordinals.integer("start")
         ordinals.done()
     read_update_strategy(section, spec, context)
-    section.text("serviceName")  # the Service itself says which pods are behind it
+    section.text("serviceName")  # ignored: the Service's own selector decides
     spec.revisions_kept = section.integer("revisionHistoryLimit", 10)
     claims = _read_claims(section, spec, context)
     names = {claim: volume.name for claim, volume in claims.items()}
@@ -57,7 +57,7 @@ def read_stateful_set(
 
 
 def _read_claims(section: Reader, spec: ServiceSpec, context: Context) -> dict[str, VolumeSpec]:
-    """Return claim -> the volume that each of the pods gets for it."""
+    """Return claim name -> the spec of the volume that each pod gets."""
     retention = section.section("persistentVolumeClaimRetentionPolicy")
     deleted = scaled = VOLUME_RETENTION_RETAIN
     if retention is not None:

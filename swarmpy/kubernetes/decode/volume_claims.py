@@ -1,7 +1,8 @@
-"""PersistentVolumeClaims, and the PersistentVolumes of the same manifests that they are bound to.
+"""Decodes PersistentVolumeClaim and PersistentVolume, and binds those in the same manifests.
 
-A claim becomes a volume on the node where the first pod with it is placed; all its pods go there.
-One that a PersistentVolume suits becomes that: a share that each node mounts, or a directory.
+A claim becomes a volume on the node where its first pod is scheduled; later pods follow it there. A
+claim that is bound to a PersistentVolume becomes an NFS share that each node mounts, or a host
+directory.
 """
 
 from __future__ import annotations
@@ -15,18 +16,18 @@ from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, VolumeSpec
 
 IGNORED = {
-    "dataSource": "a volume begins empty",
-    "dataSourceRef": "a volume begins empty",
-    "selector": "volumes are made when they are asked for",
-    "volumeAttributesClassName": "volumes are made by the engine of a node",
+    "dataSource": "new volumes are empty",
+    "dataSourceRef": "new volumes are empty",
+    "selector": "volumes are created on demand",
+    "volumeAttributesClassName": "volumes are created by each node's container engine",
 }
 OF_OFFERS = {
-    "claimRef": "it is the claim that says what it is bound to",
-    "mountOptions": "the engine mounts it",
-    "nodeAffinity": "its pods go where the first of them was placed",
-    "persistentVolumeReclaimPolicy": "its files stay where they are",
-    "volumeAttributesClassName": "volumes are made by the engine of a node",
-    "volumeMode": "it is mounted as a directory",
+    "claimRef": "the claim selects its volume",
+    "mountOptions": "the container engine mounts the volume",
+    "nodeAffinity": "pods follow the first pod that used the volume",
+    "persistentVolumeReclaimPolicy": "the files are always retained",
+    "volumeAttributesClassName": "volumes are created by each node's container engine",
+    "volumeMode": "volumes are mounted as directories",
 }
 
 
@@ -41,14 +42,14 @@ def read_claim(
 
 
 def read_claim_spec(item: Reader, context: Context) -> tuple[str, str]:
-    """Return the storage class, and the PersistentVolume, that a claim asks for."""
+    """Return the storage class and the PersistentVolume name that a claim requests."""
     section = item.section("spec")
     if section is None:
         return "", ""
     context.ignore(section, IGNORED)
-    section.value("resources")  # each claim has to say a size; a volume takes what its disk has
+    section.value("resources")  # Kubernetes requires a size, but a volume can use its whole disk.
     if any(mode.endswith("Many") for mode in section.texts("accessModes")):
-        context.ignore(section, {"accessModes": "all pods with it run on one node"})
+        context.ignore(section, {"accessModes": "all pods that use the volume run on one node"})
     if section.choice("volumeMode", {"Filesystem": False, "Block": True}, default=False):
         section.fault("volumeMode", "is Block", "Filesystem")
     found = section.text("storageClassName"), section.text("volumeName")
@@ -59,10 +60,10 @@ def read_claim_spec(item: Reader, context: Context) -> tuple[str, str]:
 def read_volume(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a PersistentVolume: it is nothing by itself, and something to whoever claims it."""
+    """Read a PersistentVolume. It only takes effect when a claim binds to it."""
     section = item.section("spec")
     if section is None:
-        item.fault("spec", "is missing", "what holds its data")
+        item.fault("spec", "is missing", "a volume source")
         return []
     options, scope = {}, VOLUME_SCOPE_PINNED
     if (share := section.section("nfs")) is not None:
@@ -77,15 +78,18 @@ def read_volume(
             directory.done()
     storage_class = section.text("storageClassName")
     for required in ("accessModes", "capacity"):
-        section.value(required)  # whoever claims it may write all that its disk has
-    context.ignore(section, {**OF_OFFERS, **dict.fromkeys(OF_OTHERS, "no node can attach it")})
+        section.value(required)  # Not enforced: a volume can use its whole disk.
+    context.ignore(
+        section,
+        {**OF_OFFERS, **dict.fromkeys(OF_OTHERS, "nodes cannot attach this type of volume")},
+    )
     section.done(REFUSED)
     asked.offers.append(Offer(metadata.name, storage_class, options, scope))
     return []
 
 
 def bind(asked: Asked) -> None:
-    """Let each claim be the PersistentVolume that it names, or else one of its storage class."""
+    """Bind each claim to the PersistentVolume that it names, or to one of its storage class."""
     offers = list(asked.offers)
     for claim in sorted(asked.claims, key=lambda claim: not claim.volume):
         suited = [

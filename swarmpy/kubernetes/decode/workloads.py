@@ -1,11 +1,11 @@
-"""Workloads that keep pods running: Deployment, ReplicaSet, ReplicationController, DaemonSet.
+"""Decodes Deployment, ReplicaSet, ReplicationController and DaemonSet.
 
-Deployments of extensions/v1beta1 need no selector and have no deadline, as they were.
-Source: https://github.com/kubernetes/kubernetes/blob/v1.15.0/pkg/apis/extensions/v1beta1/defaults.go
+This module also reads what all workloads share: the selector, pod template and update strategy.
 
-What all workloads have in common: a selector, and a template of their pods.
-
-How a workload's pods are replaced by those of another version.
+Deployments of extensions/v1beta1 keep their old defaults: no selector is needed, and there is no
+progress deadline.
+Source:
+https://github.com/kubernetes/kubernetes/blob/v1.15.0/pkg/apis/extensions/v1beta1/defaults.go
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ ONE = Budget(count=1)
 
 
 def read_monitor(section: Reader, update: UpdateConfig) -> None:
-    """Fill in for how long a new pod must be ready before it counts."""
+    """Read `minReadySeconds`: how long a new pod must be ready to count as available."""
     update.monitor_s = section.integer("minReadySeconds")
 
 
 def read_strategy(section: Reader, update: UpdateConfig, unless_told: Budget) -> None:
-    """Fill in what `strategy` of a Deployment says."""
+    """Read the `strategy` of a Deployment."""
     read_monitor(section, update)
     update.max_surge.CopyFrom(unless_told)
     update.max_unavailable.CopyFrom(unless_told)
@@ -46,15 +46,15 @@ def read_strategy(section: Reader, update: UpdateConfig, unless_told: Budget) ->
         update.max_surge.CopyFrom(Budget(count=0))
         update.max_unavailable.CopyFrom(Budget(ratio=1))
         if strategy.has("rollingUpdate"):
-            remedy = "remove it, or the type"
-            strategy.fault("rollingUpdate", "is given, and the type is Recreate", remedy=remedy)
+            remedy = "remove it or change the type"
+            strategy.fault("rollingUpdate", "is not allowed with type Recreate", remedy=remedy)
     else:
         _read_budgets(strategy, update)
     strategy.done()
 
 
 def read_update_strategy(section: Reader, spec: ServiceSpec, context: Context) -> None:
-    """Fill in what `updateStrategy` of a DaemonSet or a StatefulSet says."""
+    """Read the `updateStrategy` of a DaemonSet or StatefulSet."""
     read_monitor(section, spec.update)
     spec.update.max_unavailable.CopyFrom(ONE)
     strategy = section.section("updateStrategy")
@@ -62,7 +62,7 @@ def read_update_strategy(section: Reader, spec: ServiceSpec, context: Context) -
         return
     kinds = {ROLLING: ROLLING, ON_DELETE: ON_DELETE}
     if strategy.choice("type", kinds, ROLLING) == ON_DELETE:
-        context.ignore(strategy, {"type": "pods are replaced one by one, also of OnDelete"})
+        context.ignore(strategy, {"type": "pods are replaced one by one, even with OnDelete"})
     _read_budgets(strategy, spec.update, spec)
     strategy.done()
 
@@ -81,7 +81,7 @@ def _read_budgets(strategy: Reader, update: UpdateConfig, spec: ServiceSpec | No
 
 
 def new_service(metadata: Metadata, kind: str = "") -> ServiceSpec:
-    """Return the service that an object becomes; `kind` where its mode does not tell."""
+    """Return the service spec for an object. Pass `kind` if the service mode does not imply it."""
     return ServiceSpec(
         name=metadata.stored_name,
         labels=metadata.labels,
@@ -97,10 +97,10 @@ def read_template(
     context: Context,
     claims: Mapping[str, str] | None = None,
 ) -> PodScope:
-    """Fill in the pods of `item`, the spec of a workload; return what they are made from."""
+    """Read the pod template of the workload spec `item` into `spec`, and return its scope."""
     template = item.section("template")
     if template is None:
-        item.fault("template", "is missing", "what the pods are made from")
+        item.fault("template", "is missing", "a pod template")
         return PodScope(context, spec.name, metadata.namespace, {}, {})
     of_pods = read_metadata(template, context, is_whole=False)
     scope = PodScope(
@@ -112,17 +112,19 @@ def read_template(
 
 
 def check_selector(item: Reader, labels: Mapping[str, str]) -> None:
-    """Record a selector that is not that of the workload's own pods. Without one, as in old
-    versions, they are selected by all their labels.
+    """Record an error if the selector does not match the template's labels.
+
+    The selector is optional, as in old API versions, where it defaults to those labels.
     """
     if item.has("selector") and not selects(read_selector(item, "selector"), labels):
-        what = "does not select the pods of the template"
-        item.fault("selector", what, "labels of template.metadata.labels")
+        what = "does not match the pod template"
+        item.fault("selector", what, "labels from template.metadata.labels")
 
 
 def add_own(asked: Asked, metadata: Metadata, scope: PodScope) -> list[ObjectName]:
-    """Have what the pods themselves declare made; return what goes with them when they are deleted,
-    which is no data.
+    """Add the volumes and configs that the pod template declares.
+
+    Return those that are deleted with the workload, which excludes volumes that hold data.
     """
     stack = asked.stack(metadata)
     stack.volumes.extend(scope.volumes)
@@ -134,14 +136,14 @@ def add_own(asked: Asked, metadata: Metadata, scope: PodScope) -> list[ObjectNam
 def add_service(
     asked: Asked, metadata: Metadata, spec: ServiceSpec, scope: PodScope
 ) -> list[ObjectName]:
-    """Have the service made, with what its pods need; return what it is called, and they."""
+    """Add the service and the objects that its pods declare, and return their names."""
     asked.stack(metadata).services.append(spec)
     asked.note_networks(spec.task)
     return [ObjectName(kind="service", name=spec.name), *add_own(asked, metadata, scope)]
 
 
 WITHOUT_END_S = 7 * 86400.0
-"""The longest deadline that the managers know; old Deployments had none."""
+"""The longest deadline that managers accept. Used for old Deployments, which had none."""
 KEPT_MAX = 1000
 OLD = "extensions/v1beta1"
 
@@ -149,7 +151,7 @@ OLD = "extensions/v1beta1"
 def read_deployment(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read one of whichever group: `apiVersion` says what is meant where nothing is said."""
+    """Read a Deployment of any API group. The defaults depend on its `apiVersion`."""
     section = item.section("spec")
     if section is None:
         return _without_spec(item)
@@ -166,8 +168,8 @@ def read_deployment(
     context.ignore(
         section,
         {
-            "paused": "say it with `swarmpy service pause`",
-            "rollbackTo": "say it with `swarmpy service rollback`",
+            "paused": "use `swarmpy service pause`",
+            "rollbackTo": "use `swarmpy service rollback`",
         },
     )
     return _finish(section, spec, metadata, context, asked)
@@ -176,7 +178,7 @@ def read_deployment(
 def read_replica_set(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a ReplicaSet. A change of its template reaches pods that run, too: they are replaced."""
+    """Read a ReplicaSet. Unlike in Kubernetes, changing its template replaces running pods."""
     section = item.section("spec")
     if section is None:
         return _without_spec(item)
@@ -189,7 +191,7 @@ def read_replica_set(
 def read_replication_controller(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a ReplicationController, whose selector is plain labels."""
+    """Read a ReplicationController, whose selector is a plain label map."""
     section = item.section("spec")
     if section is None:
         return _without_spec(item)
@@ -200,8 +202,8 @@ def read_replication_controller(
     scope = read_template(section, spec, metadata, context)
     wanted = selector.texts_by_key() if selector else {}
     if not wanted.items() <= dict(scope.labels).items():
-        what = "does not select the pods of the template"
-        section.fault("selector", what, "labels of template.metadata.labels")
+        what = "does not match the pod template"
+        section.fault("selector", what, "labels from template.metadata.labels")
     section.done()
     return add_service(asked, metadata, spec, scope)
 
@@ -209,15 +211,15 @@ def read_replication_controller(
 def read_daemon_set(
     item: Reader, metadata: Metadata, context: Context, asked: Asked
 ) -> list[ObjectName]:
-    """Read a DaemonSet: one pod on every node that suits it."""
+    """Read a DaemonSet: one pod on every eligible node."""
     section = item.section("spec")
     if section is None:
         return _without_spec(item)
     spec = new_service(metadata)
-    getattr(spec, "global").CopyFrom(GlobalMode())  # `global` is a word of Python's
+    getattr(spec, "global").CopyFrom(GlobalMode())  # `global` is a Python keyword
     read_update_strategy(section, spec, context)
     section.integer("revisionHistoryLimit")
-    context.ignore(section, {"templateGeneration": "the swarm counts versions itself"})
+    context.ignore(section, {"templateGeneration": "the swarm numbers versions itself"})
     return _finish(section, spec, metadata, context, asked)
 
 
@@ -231,7 +233,7 @@ def _finish(
 
 
 def _without_spec(item: Reader) -> list[ObjectName]:
-    item.fault("spec", "is missing", "what it keeps running")
+    item.fault("spec", "is missing", "a pod template")
     return []
 
 

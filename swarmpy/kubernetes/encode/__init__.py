@@ -1,1 +1,1 @@
-"""The swarm as Kubernetes' users know it: our rows as their objects."""
+"""Encodes swarm objects as Kubernetes objects and table rows."""

@@ -1,4 +1,4 @@
-"""What is said of services apart from what they run: how they scale, how many may be away."""
+"""Encodes the autoscale and disruption settings of services as separate Kubernetes objects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import AutoscaleConfig
 
 
 def _about(swarm: Swarm, row: Service, stored_name: str) -> Object:
-    """Return the metadata of what has a name of its own, or else its service's."""
+    """Return the metadata, using the service's name if `stored_name` is empty."""
     name = swarm.name(stored_name or row.spec.name, row.stack_id)
     return metadata(row, name, namespace=swarm.namespace(row.stack_id))
 

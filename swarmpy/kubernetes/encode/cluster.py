@@ -1,7 +1,4 @@
-"""Whom the pods of a service belong to.
-
-What mapping a row to an object looks up: names, namespaces, and whose tasks are whose.
-"""
+"""The lookups that encoders share: names, namespaces, pod templates and pod owners."""
 
 from __future__ import annotations
 
@@ -20,14 +17,14 @@ from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
 
 Object: TypeAlias = dict[str, Any]
-"""What Kubernetes would answer in JSON."""
+"""A Kubernetes object in its JSON form."""
 
 DEFAULT_NAMESPACE = "default"
-"""Of what belongs to no stack, and of the stack of this name."""
+"""The namespace of objects outside any stack, and of the stack with this name."""
 
 
 class Swarm:
-    """One picture of the swarm; make another when the picture has changed."""
+    """A view of one snapshot of the swarm. Create a new one when the snapshot changes."""
 
     def __init__(self, picture: Picture) -> None:
         self._picture = picture
@@ -37,12 +34,12 @@ class Swarm:
         return self._picture.tables[table].values()
 
     def namespace(self, stack_id: str) -> str:
-        """Return the name of a stack, which is a namespace."""
+        """Return the namespace of a stack, which is the stack's name."""
         stack = self._picture.tables["stacks"].get(stack_id)
         return stack.name if stack is not None else DEFAULT_NAMESPACE
 
     def name(self, stored_name: str, stack_id: str) -> str:
-        """Return what something is called within its namespace: "shop_web" is "web" in "shop"."""
+        """Return a name without its namespace prefix: "shop_web" is "web" in "shop"."""
         return stored_name.removeprefix(f"{self.namespace(stack_id)}_") if stack_id else stored_name
 
     def service(self, service_id: str) -> Service | None:
@@ -58,7 +55,7 @@ class Swarm:
         return node_name(self.node(node_id), node_id)
 
     def node_addresses(self) -> list[str]:
-        """Return the addresses of the nodes that are up: a published port answers on each."""
+        """Return the addresses of the ready nodes, each of which serves all published ports."""
         nodes: Collection[Node] = self.rows("nodes")
         return sorted(row.status.address for row in nodes if row.status.state == NODE_STATE_READY)
 
@@ -66,7 +63,7 @@ class Swarm:
         return self._tasks_by_service[service_id]
 
     def template(self, of: Service | Task) -> Template:
-        """Return how the tasks of a version of a service are made."""
+        """Return the pod template of a service's current version, or of a task's version."""
         service_id = of.id if isinstance(of, Service) else of.service_id
         found = self._templates.get((service_id, of.spec_version))
         if found is None:
@@ -92,7 +89,7 @@ class Swarm:
     def made_like(
         self, service: Service | None, spec: TaskSpec, ports: Iterable[PortConfig] = ()
     ) -> Template:
-        """Return the template of what a service's tasks are, or were, asked to be."""
+        """Return the pod template for a current or earlier task spec of a service."""
         stack_id = service.stack_id if service is not None else ""
         ends = service is not None and is_job(service)
         return template(spec, ports, lambda stored: self.name(stored, stack_id), ends=ends)
@@ -106,7 +103,7 @@ class Swarm:
 
 
 def owner_of_pod(swarm: Swarm, service: Service, made_like: Template) -> dict[str, Any] | None:
-    """Return who looks after the pods of a service; of a Deployment, the ReplicaSet between."""
+    """Return the owner reference of a service's pods. For a Deployment, this is a ReplicaSet."""
     kind, name = kind_of(service), swarm.name(service.spec.name, service.stack_id)
     if kind == "Pod":
         return None

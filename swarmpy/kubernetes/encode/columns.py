@@ -1,12 +1,7 @@
-"""The tables of what looks after pods.
+"""The table columns of pods and workloads, and the column helpers that other kinds share.
 
-The table of pods. Its STATUS is a judgement: what people had better know first.
-
-Source: Kubernetes, pkg/printers/internalversion/printers.go, printPod.
-
-Columns that the tables of several kinds share.
-
-Source: Kubernetes, pkg/printers/internalversion/printers.go, and what kubectl prints.
+A pod's STATUS column shows its most important state, as in Kubernetes' printPod.
+Source: Kubernetes, pkg/printers/internalversion/printers.go, and the output of kubectl.
 """
 
 from __future__ import annotations
@@ -22,7 +17,7 @@ NOTHING = "<none>"
 
 
 def text(one: Object, *path: str, default: str = "") -> str:
-    """Return what is under a path of fields, as text; `default` when there is nothing."""
+    """Return the value at a field path as text, or `default` if it is absent."""
     found: Any = one
     for field in path:
         found = found.get(field) if isinstance(found, Mapping) else None
@@ -30,12 +25,12 @@ def text(one: Object, *path: str, default: str = "") -> str:
 
 
 def selector(labels: Mapping[str, str]) -> str:
-    """Return labels as they are typed after -l."""
+    """Format labels as a selector for -l."""
     return ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or NOTHING
 
 
 def _containers(one: Object) -> list[Object]:
-    """Return the containers of the pods that it makes, or that it is."""
+    """Return the containers of a pod or of a workload's pod template."""
     spec = one["spec"].get("jobTemplate", one)["spec"]
     found: list[Object] = spec.get("template", {"spec": spec})["spec"]["containers"]
     return found
@@ -55,12 +50,12 @@ SELECTOR = Column("SELECTOR", lambda one, _: _selector(one), wide=True)
 
 
 def status(header: str, field: str, *, wide: bool = False) -> Column:
-    """Return the column of a number in the status; one that is not there is 0."""
+    """Return a column for a numeric status field, which defaults to 0."""
     return Column(header, lambda one, _: text(one, "status", field, default="0"), wide)
 
 
 def spec(header: str, field: str, *, default: str = "", wide: bool = False) -> Column:
-    """Return the column of a field of the spec."""
+    """Return a column for a spec field."""
     return Column(header, lambda one, _: text(one, "spec", field, default=default), wide)
 
 
@@ -75,7 +70,7 @@ def _restarts(pod: Object, _now_s: float) -> str:
 
 
 def status_word(pod: Object) -> str:
-    """Return in one word how a pod is."""
+    """Return the value of a pod's STATUS column."""
     if "deletionTimestamp" in pod["metadata"]:
         return "Terminating"
     status = pod["status"]
@@ -94,7 +89,7 @@ def status_word(pod: Object) -> str:
 
 
 def _word(state: Object) -> str:
-    """Return why a container does not run; "" when it does."""
+    """Return the reason why a container is not running, or "" if it is."""
     if "running" in state:
         return ""
     kind, why = next(iter(state.items()))

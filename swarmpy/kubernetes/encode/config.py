@@ -1,7 +1,7 @@
-"""Configs as ConfigMaps, secrets as Secrets; of several versions the newest.
+"""Encodes the newest version of each config and secret as a ConfigMap or Secret.
 
-What is in a secret never leaves the managers but for its tasks: its keys are there, with null in
-the place of what they hold, and `sizes` says how many bytes that is.
+Managers only send secret values to the tasks that use them. An encoded Secret therefore has its
+keys with null values, and `sizes` gives the length of each value in bytes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from swarmpy.pb.objects_pb2 import Config, Secret
 R = TypeVar("R", Config, Secret)
 
 ONLY_KEY = "data"
-"""What the content of a config or secret without keys is under."""
+"""The key used for the content of a config or secret that has no keys."""
 
 
 def config_maps(swarm: Swarm) -> Iterator[Object]:

@@ -1,4 +1,4 @@
-"""What happened, as Events."""
+"""Encodes swarm events as Kubernetes Events."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def events(swarm: Swarm) -> Iterator[Object]:
 
 
 def _plainly(row: Event) -> Object:
-    """Return what it is about when that is gone, or has no namespace."""
+    """Return the involved object as the event recorded it, for a deleted or cluster-
+    scoped object.
+    """
     kind = _KINDS.get(row.kind) or ("Pod" if row.kind == "task" else row.kind.capitalize())
     return {"kind": kind, "name": row.object_name or row.object_id}
 

@@ -1,6 +1,6 @@
-"""Routes as Ingresses. An Ingress of a manifest is one route for each of its backends.
+"""Encodes routes as Ingresses, with their other features as ingress-nginx annotations.
 
-What routes do besides leading on, as the annotations of an Ingress that ask for the same.
+A decoded Ingress has one route per backend; these routes are merged again here.
 """
 
 from __future__ import annotations
@@ -40,7 +40,11 @@ BALANCED = {number: word for word, number in BALANCING.items() if number}
 
 
 def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
-    """Return name -> value. One tells what no other can, so that it is not lost unseen."""
+    """Return the annotations for the routes.
+
+    One annotation lists the features that the others cannot express, so that applying the Ingress
+    again does not drop them silently.
+    """
     found: dict[str, str] = {}
     unsaid: set[str] = set()
     for route in routes:
@@ -63,7 +67,7 @@ def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
 
 
 def pattern_of(match: HttpMatch) -> str:
-    """Return what an Ingress said as a pattern; "" where it was none."""
+    """Return the regex path as the Ingress wrote it, or "" if the match is not such a pattern."""
     is_one = match.path_match == PATH_MATCH_REGEX and match.path.startswith(ANY_CASE)
     return match.path.removeprefix(ANY_CASE).removesuffix(REST) if is_one else ""
 

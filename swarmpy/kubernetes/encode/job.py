@@ -1,4 +1,4 @@
-"""Jobs, those of cron jobs among them, and the cron jobs themselves."""
+"""Encodes Jobs, including those that cron jobs create, and CronJobs."""
 
 from __future__ import annotations
 

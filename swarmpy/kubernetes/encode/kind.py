@@ -1,4 +1,4 @@
-"""What a kind of object is: its names, the rows it is made from, and its table."""
+"""Describes a resource type: its names, the store tables it is built from, and its columns."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from swarmpy.core.auth.resources import RESOURCES
 from swarmpy.kubernetes.encode.cluster import Object, Swarm
 
 Cell = Callable[[Object, float], str]
-"""(object, seconds since the Unix epoch now) -> what stands in the table."""
+"""(object, current time in seconds since the Unix epoch) -> cell text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class Column:
 @dataclass(frozen=True, slots=True)
 class Kind:
     name: str
-    """As a manifest writes it: "Deployment"."""
+    """The `kind` of a manifest, such as "Deployment"."""
     plural: str
     api_version: str
     objects: Callable[[Swarm], Iterable[Object]]
@@ -35,7 +35,7 @@ class Kind:
 
     @property
     def tables(self) -> tuple[str, ...]:
-        """Return whose rows its objects are made from."""
+        """Return the store tables that its objects are built from."""
         return RESOURCES[self.plural].tables
 
     @property
@@ -45,11 +45,11 @@ class Kind:
 
     @property
     def resource(self) -> str:
-        """Return how kubectl names one of the kind: "deployment.apps", "pod"."""
+        """Return kubectl's prefix for an object's name, such as "deployment.apps" or "pod"."""
         return f"{self.name.lower()}.{self.group}".rstrip(".")
 
     def is_called(self, word: str) -> bool:
-        """Say whether a person means it: any of its names, with its group or without."""
+        """Return whether `text` is one of this type's names, with or without its API group."""
         name, dot, group = word.lower().partition(".")
         fits = name in {self.plural, self.name.lower(), *self.short}
         return fits and (not dot or group in {self.group, self.group.partition(".")[0]})

@@ -1,7 +1,4 @@
-"""Every kind there is, in the order of `get all`.
-
-The tables of what is not made of pods.
-"""
+"""All resource types, in the order of `get all`, and the columns of several non-workload types."""
 
 from __future__ import annotations
 
@@ -311,10 +308,10 @@ KINDS = (
 
 
 def find_kind(word: str) -> Kind:
-    """Return the kind that a person means: "pods", "pod", "po", "deployments.apps".
+    """Return the resource type for a name such as "pods", "pod", "po" or "deployments.apps".
 
     Raises:
-        InvalidInput: there is none.
+        InvalidInput: no type has this name.
     """
     for kind in KINDS:
         if kind.is_called(word):

@@ -1,9 +1,4 @@
-"""How long something is or was, as kubectl's users read it: 90s, 5m10s, 3h, 4d2h.
-
-What every object begins with: its name, its labels, since when it is there.
-
-Builds objects field by field: what says nothing is left out; numbers become quantities.
-"""
+"""Encoding helpers: object metadata, quantities, timestamps and durations."""
 
 from __future__ import annotations
 
@@ -16,17 +11,17 @@ _BINARY = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
 
 
 def given(**fields: Any) -> dict[str, Any]:
-    """Return the fields that say something; 0, False and what is empty do not."""
+    """Return the fields whose value is not zero, False or empty."""
     return {name: value for name, value in fields.items() if value}
 
 
 def in_order(entries: Mapping[str, str]) -> dict[str, str]:
-    """Return a mapping by its keys; protobuf's have no order that stays."""
+    """Return a mapping sorted by key, because protobuf maps have no stable order."""
     return {key: entries[key] for key in sorted(entries)}
 
 
 def cpus(nano_cpus: int) -> str:
-    """Return cores as Kubernetes writes them: "2", "500m"; "" for none."""
+    """Format a CPU quantity, such as "2" or "500m". Return "" for zero."""
     if not nano_cpus:
         return ""
     whole, rest = divmod(nano_cpus, 1_000_000_000)
@@ -34,7 +29,7 @@ def cpus(nano_cpus: int) -> str:
 
 
 def size(length_bytes: int) -> str:
-    """Return bytes as Kubernetes writes them: "128Mi"; "" for none."""
+    """Format a byte quantity, such as "128Mi". Return "" for zero."""
     for unit, factor in _BINARY:
         if length_bytes and not length_bytes % factor:
             return f"{length_bytes // factor}{unit}"
@@ -42,7 +37,7 @@ def size(length_bytes: int) -> str:
 
 
 def whole(number: float) -> float | int:
-    """Return 3 for 3.0, so that it is printed so."""
+    """Return 3 for 3.0, so that it prints without a fraction."""
     return int(number) if number == int(number) else number
 
 
@@ -55,9 +50,7 @@ def metadata(
     annotations: Mapping[str, str] | None = None,
     owner: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """Return the metadata of the object that stands for a stored row. `owner` is the object that
-    made it.
-    """
+    """Return the Kubernetes metadata for a stored object. `owner` is its controller."""
     found: dict[str, Any] = {"name": name}
     if namespace:
         found["namespace"] = namespace
@@ -74,12 +67,12 @@ def metadata(
 
 
 def owner_reference(api_version: str, kind: str, name: str, uid: str) -> dict[str, Any]:
-    """Return how an object names the one that made it."""
+    """Return an OwnerReference."""
     return {"apiVersion": api_version, "kind": kind, "name": name, "uid": uid}
 
 
 def timestamp(at_ms: int) -> str | None:
-    """Return a moment as Kubernetes writes it, to the second; None for never."""
+    """Format a time as RFC 3339 with second precision. Return None for 0."""
     return _moment(at_ms // 1000) if at_ms else None
 
 
@@ -90,7 +83,7 @@ def _moment(at_s: int) -> str:
 
 @lru_cache(maxsize=4096)
 def seconds(moment: str) -> float:
-    """Return seconds since the Unix epoch of what `timestamp` wrote."""
+    """Parse the output of `timestamp` into seconds since the Unix epoch."""
     return datetime.fromisoformat(moment).timestamp()
 
 
@@ -106,12 +99,16 @@ _STEPS = (
     (8 * _Y, (_Y, "y"), (_D, "d")),
     (float("inf"), (_Y, "y"), None),
 )
-"""Below so many seconds: in this unit, and the rest in that one.  Source: Kubernetes,
-apimachinery, duration.HumanDuration."""
+"""(upper limit in seconds, main unit, unit of the remainder).
+
+Source: Kubernetes, apimachinery, duration.HumanDuration.
+"""
 
 
 def span(length_s: float) -> str:
-    """Return a length of time in one unit or two. Never negative: clocks differ."""
+    """Format a duration as kubectl does: 90s, 5m10s, 3h, 4d2h. Negative values (clock
+    skew) are 0s.
+    """
     whole = max(0, int(length_s))
     for limit_s, (unit_s, name), lesser in _STEPS:
         if whole < limit_s:
@@ -122,5 +119,5 @@ def span(length_s: float) -> str:
 
 
 def since(moment: str | None, now_s: float) -> str:
-    """Return how long ago a timestamp was."""
+    """Format the time elapsed since a timestamp."""
     return span(now_s - seconds(moment)) if moment else "<unknown>"

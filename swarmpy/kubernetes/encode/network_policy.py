@@ -1,4 +1,4 @@
-"""Network policies."""
+"""Encodes network policies as NetworkPolicy objects."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Nodes.
+"""Encodes nodes as Nodes and stacks as Namespaces.
 
-Stacks as Namespaces. What is in no stack is in "default", which is always there.
+The namespace "default" always exists and holds the objects that are outside any stack.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def namespaces(swarm: Swarm) -> Iterator[Object]:
 ROLE_LABEL = "node-role.kubernetes.io/"
 HOSTNAME_LABEL = "kubernetes.io/hostname"
 NOT_TOLD = ("bootID", "kernelVersion", "kubeProxyVersion", "machineID", "osImage", "systemUUID")
-"""What nodes do not say of themselves, and Kubernetes' clients want to see."""
+"""nodeInfo fields that clients require but nodes do not report."""
 
 
 def nodes(swarm: Swarm) -> Iterator[Object]:

@@ -1,13 +1,10 @@
-"""Pods: each task that runs, or may yet, and those of jobs that are over.
+"""Encodes tasks as Pods: those that run or may still run, and the finished tasks of jobs.
 
-A pod's name ends with the last letters of its task's id, so whoever takes its place has another
-name, as in Kubernetes. Tasks of stateful services, and those without a service's care, keep theirs.
+A pod's name ends with the last characters of its task ID, so its replacement has a different name,
+as in Kubernetes. Tasks of stateful services and standalone pods keep their names.
 
-How a task is, as a PodStatus.
-
-How the containers of a task are, in Kubernetes' words.
-
-A plain task is its one container, so its own state says it; a pod reports each of its own.
+The container status of a single-container task is derived from the task's state. A task that runs
+as a pod reports the status of each container.
 """
 
 from __future__ import annotations
@@ -47,7 +44,7 @@ CREATING = "ContainerCreating"
 
 
 def container_statuses(task: Task, *, init: bool = False) -> list[dict[str, Any]]:
-    """Return one status for each container, or for each init container; none without a node."""
+    """Return the status of each container or init container. An unscheduled task has none."""
     if not has_node(task) or (init and not task.spec.init_containers):
         return []
     found = list(_of_pod(task, init=init)) if task.status.containers else [_of_plain(task)]
@@ -92,7 +89,7 @@ def _state_of_plain(task: Task) -> dict[str, Any]:
 
 
 def why_not_made(error: str) -> str:
-    """Return the word for why a container could not be made."""
+    """Return the waiting reason for a container that could not be created."""
     if not error.startswith("no image"):
         return "CreateContainerError"
     return "InvalidImageName" if "invalid reference" in error else "ErrImagePull"
@@ -183,9 +180,9 @@ def pod_status(task: Task, host_address: str) -> dict[str, Any]:
 
 
 def last_heard(status: dict[str, Any]) -> dict[str, Any]:
-    """Return the status of a pod on a node that is down: how it is now, nobody knows.
+    """Return the status of a pod whose node is down, so that its current state is unknown.
 
-    Source: Kubernetes, Pod lifecycle, phase Unknown; its node controller's reason NodeLost.
+    Source: Kubernetes, Pod lifecycle, phase Unknown; the node controller's reason NodeLost.
     """
     ready = {"Ready", "ContainersReady"}
     return {
@@ -203,7 +200,9 @@ def last_heard(status: dict[str, Any]) -> dict[str, Any]:
 
 
 def phase(task: Task) -> str:
-    """Return Kubernetes' word for a task's state. What could not be made is still to come there."""
+    """Return the pod phase of a task. As in Kubernetes, a pod that failed to be created
+    is Pending.
+    """
     if task.status.state == TASK_STATE_COMPLETE:
         return "Succeeded"
     if is_ended(task) and task.status.state != TASK_STATE_REJECTED:
@@ -214,7 +213,7 @@ def phase(task: Task) -> str:
 
 
 def pod_address(task: Task) -> str:
-    """Return the address of its first network."""
+    """Return the task's address on its first network."""
     return task.addresses[0].address.partition("/")[0] if task.addresses else ""
 
 
@@ -246,7 +245,9 @@ def pods(swarm: Swarm) -> Iterator[Object]:
 
 
 def is_shown(service: Service, task: Task) -> bool:
-    """Say whether Kubernetes would still have it: what was replaced or scaled away is forgotten."""
+    """Return whether Kubernetes would still list the pod. Replaced and scaled-down pods
+    are hidden.
+    """
     if task.desired_state == TASK_STATE_REMOVE:
         return is_live(task)
     return is_live(task) or keeps_slot(task) or is_job(service)

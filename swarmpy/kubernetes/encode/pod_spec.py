@@ -1,14 +1,6 @@
-"""Ends names that are made up: `generateName: run-` becomes run-x7kq2.
+"""Encodes a task spec as a PodSpec and pod template, with its containers, volumes and probes.
 
-The template of a pod: what all tasks of one version of a service have in common.
-
-What a task is asked to run, as a PodSpec.
-
-What Kubernetes has no word for is not in it: `swarmpy service inspect` shows a spec whole.
-
-Probes and hooks of a container, in Kubernetes' words.
-
-What a pod's containers have mounted: volumes, directories of the node, configs and secrets.
+Settings that Kubernetes cannot express are omitted; `swarmpy service inspect` shows the full spec.
 """
 
 from __future__ import annotations
@@ -72,14 +64,14 @@ def volumes(spec: TaskSpec, local: Local) -> list[dict[str, Any]]:
 
 
 def volume_mounts(container: ContainerSpec, local: Local) -> list[dict[str, Any]]:
-    """Return where a container has what."""
+    """Return the `volumeMounts` of a container."""
     return [{"name": volume["name"], **mount} for volume, mount in _mounted(container, local)]
 
 
 def _mounted(
     container: ContainerSpec, local: Local
 ) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
-    """Yield each volume with the mount of it."""
+    """Yield a (volume, volume mount) pair for each mount, config and secret."""
     for mount in container.mounts:
         yield _volume(mount, local), given(mountPath=mount.target, readOnly=mount.read_only)
     for reference in container.configs:
@@ -112,12 +104,12 @@ def _file_mount(reference: FileReference) -> dict[str, Any]:
 
 
 def _label(text: str) -> str:
-    """Return a name that Kubernetes allows."""
+    """Convert text into a valid DNS label."""
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-") or "volume"
 
 
 def probes(container: ContainerSpec) -> dict[str, Any]:
-    """Return the fields of a container that say how it is asked how it is."""
+    """Return the probe fields of a container."""
     found = {
         field: probe(getattr(container, name))
         for field, name in (
@@ -125,7 +117,7 @@ def probes(container: ContainerSpec) -> dict[str, Any]:
             ("readinessProbe", "readiness_probe"),
             ("livenessProbe", "liveness_probe"),
         )
-        if container.HasField(name)  # type: ignore[arg-type]  # names of fields, each of them
+        if container.HasField(name)  # type: ignore[arg-type]  # all are field names
     }
     if container.HasField("health_check") and "livenessProbe" not in found:
         found.update(given(livenessProbe=_of_health_check(container.health_check)))
@@ -147,7 +139,7 @@ def probe(one: Probe) -> dict[str, Any]:
 
 
 def lifecycle(container: ContainerSpec) -> dict[str, Any]:
-    """Return what is done after a container's start and before its end."""
+    """Return the postStart and preStop hooks."""
     return given(
         postStart=_action(container.post_start) if container.HasField("post_start") else None,
         preStop=_action(container.pre_stop) if container.HasField("pre_stop") else None,
@@ -179,7 +171,7 @@ def _http(action: HttpAction) -> dict[str, Any]:
 
 
 def _of_health_check(check: HealthCheck) -> dict[str, Any]:
-    """A container that fails an engine's health check is replaced: that is liveness."""
+    """Encode an engine health check as a liveness probe, because failing it replaces the task."""
     kind, command = (check.test[0], list(check.test[1:])) if check.test else ("NONE", [])
     if kind == "NONE":
         return {}
@@ -219,8 +211,9 @@ TAINT_EFFECTS = {
 def pod_spec(
     spec: TaskSpec, ports: Iterable[PortConfig], local: Local, *, ends: bool
 ) -> dict[str, Any]:
-    """Return the spec of a pod; `ports` are its service's, which are those of its first
-    container. One of a job `ends`.
+    """Return the PodSpec. The service's `ports` are listed on the first container.
+
+    `runs_to_completion` is true for the pods of a job.
     """
     containers = [_container(one, local) for one in spec.containers]
     if container_ports := [_port(port) for port in ports]:
@@ -296,7 +289,7 @@ def _resources(limits: Resources, requests: Resources, of: ContainerSpec) -> dic
 
 
 def quantities(resources: Resources) -> dict[str, str]:
-    """Return amounts under the names that Kubernetes gives to them."""
+    """Return resources as Kubernetes quantities, keyed by resource name."""
     counted = {kind: str(number) for kind, number in sorted(resources.generic.items())}
     return {**given(cpu=cpus(resources.nano_cpus), memory=size(resources.memory_bytes)), **counted}
 
@@ -314,7 +307,7 @@ def _security(spec: ContainerSpec) -> dict[str, Any]:
 
 
 def _node_selector(placement: Placement) -> dict[str, str]:
-    """Return the labels that a node must have; of other constraints it has no word."""
+    """Return the node label equality constraints. A nodeSelector cannot express the others."""
     found = {}
     for constraint in placement.constraints:
         key, is_equal, value = (part.strip() for part in constraint.partition("=="))
@@ -334,25 +327,25 @@ def _toleration(one: Toleration) -> dict[str, Any]:
 
 
 HASH_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
-"""No vowels, and nothing that looks like one: no words come about.  Source: Kubernetes."""
+"""No vowels or vowel-like digits, so that hashes do not spell words. Source: Kubernetes."""
 HASH_LENGTH = 10
 
 
 @dataclass(frozen=True, slots=True)
 class Template:
     hash: str
-    """Ends the name of its ReplicaSet; another one for any other template."""
+    """Identifies the template, and is the suffix of its ReplicaSet's name."""
     labels: dict[str, str]
     spec: dict[str, Any]
-    """Shared by all pods made from it: read it, do not write to it."""
+    """Shared by all pods of this template. Do not modify it."""
 
     def plainly(self) -> dict[str, Any]:
-        """Return it as workloads show it."""
+        """Return the `template` field of a workload."""
         return {"metadata": {"labels": self.labels}, "spec": self.spec}
 
 
 def template(spec: TaskSpec, ports: Iterable[PortConfig], local: Local, *, ends: bool) -> Template:
-    """Return the template of what a task is asked to be; see `pod_spec`."""
+    """Return the pod template for a task spec. See `pod_spec` for the arguments."""
     pod = pod_spec(spec, ports, local, ends=ends)
     return Template(template_hash(spec), in_order(spec.labels), pod)
 
@@ -366,4 +359,5 @@ LENGTH = 5
 
 
 def new_ending() -> str:
+    """Return a random suffix for `generateName`: run- becomes run-x7kq2."""
     return "".join(secrets.choice(HASH_LETTERS) for _ in range(LENGTH))

@@ -1,4 +1,4 @@
-"""Service accounts, roles and their bindings."""
+"""Encodes service accounts, roles and role bindings."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def roles(swarm: Swarm) -> Iterator[Object]:
 
 
 def cluster_roles(swarm: Swarm) -> Iterator[Object]:
-    """Yield those that are always there, too."""
+    """Yield the cluster roles, including the built-in ones."""
     rows = {row.spec.name: row for row in swarm.rows("roles") if not row.stack_id}
     built_in = {
         name: Role(id=name, spec=RoleSpec(name=name, rules=rules))

@@ -1,6 +1,4 @@
-"""Which objects are meant: by namespace, labels and fields, or by their names.
-
-Selectors of labels and of fields, as people type them after -l and --field-selector.
+"""Selects objects by namespace, name, label selector (-l) and field selector.
 
 app=web,tier!=db,env in (prod, test),zone notin (b),gpu,!legacy
 status.phase=Running,spec.nodeName!=host-1
@@ -36,25 +34,25 @@ _COMMA = re.compile(r",(?![^(]*\))")
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """One condition on a value; None stands for one that is not there."""
+    """One condition of a label selector. The value None stands for an absent label."""
 
     key: str
     values: frozenset[str | None]
     is_refusal: bool = False
-    """The values are those that it must not have."""
+    """If true, the label must have none of the values."""
 
     def holds(self, value: str | None) -> bool:
         return (value in self.values) is not self.is_refusal
 
 
 def label_selector(typed: str) -> Callable[[Mapping[str, str]], bool]:
-    """Return what says whether labels fit. Raises InvalidInput."""
+    """Parse a label selector into a predicate on labels. Raises InvalidInput."""
     asked = [_requirement(part.strip()) for part in _COMMA.split(typed) if part.strip()]
     return lambda labels: all(one.holds(labels.get(one.key)) for one in asked)
 
 
 def field_selector(typed: str) -> Callable[[Object], bool]:
-    """Return what says whether an object's fields fit; one that is not there is "".
+    """Parse a field selector into a predicate on objects. An absent field counts as "".
 
     Raises:
         InvalidInput
@@ -84,7 +82,9 @@ def _field_terms(typed: str) -> Iterator[tuple[str, bool, str]]:
     for part in filter(None, typed.split(",")):
         path, equals, value = part.partition("=")
         if not equals or not path.strip("! "):
-            raise InvalidInput(f"{part!r} is no field selector; write status.phase=Running")
+            raise InvalidInput(
+                f"invalid field selector {part!r}: expected a term such as status.phase=Running"
+            )
         yield path.rstrip("!"), path.endswith("!"), value.removeprefix("=")
 
 
@@ -96,7 +96,7 @@ def _has(one: Object, path: str, value: str) -> bool:
 
 
 def has_labels(one: Object, wanted: Mapping[str, str]) -> bool:
-    """Say whether an object has all of these labels."""
+    """Return whether an object has all of these labels."""
     labels: Mapping[str, str] = one["metadata"].get("labels", {})
     return wanted.items() <= labels.items()
 
@@ -110,22 +110,22 @@ def _requirement(typed: str) -> Requirement:
     if found := _EXISTENCE.fullmatch(typed):
         return Requirement(found[2], frozenset([None]), is_refusal=not found[1])
     raise InvalidInput(
-        f"{typed!r} is no label selector",
+        f"invalid label selector {typed!r}",
         remedy="write app=web, tier!=db, env in (a,b), gpu or !gpu",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Which objects of a kind are meant."""
+    """The namespace, label selector and field selector that choose objects of a kind."""
 
     namespace: str | None
-    """None is all of them."""
+    """None means all namespaces."""
     labels: str = ""
     fields: str = ""
 
     def filter(self, kind: Kind, objects: Iterable[Object]) -> list[Object]:
-        """Return those that are meant, in the order of their names. Raises InvalidInput."""
+        """Return the matching objects, sorted by name (except events). Raises InvalidInput."""
         checks: list[Callable[[Object], bool]] = []
         if kind.has_namespace and self.namespace is not None:
             checks.append(lambda one: one["metadata"]["namespace"] == self.namespace)
@@ -141,11 +141,11 @@ class Wanted:
 
 
 def pick(kind: Kind, objects: Sequence[Object], names: Sequence[str]) -> list[Object]:
-    """Return the objects of these names, or ids.
+    """Return the objects with these names or UIDs.
 
     Raises:
-        NotFound: it names each that is not there.
-        Ambiguous: one name is that of several, one of no stack among them.
+        NotFound: lists every name that does not exist.
+        Ambiguous: several objects have the same name, one of them outside any stack.
     """
     called = {_name(one): one for one in objects}
     called.update((one["metadata"]["uid"], one) for one in objects)
@@ -156,9 +156,7 @@ def pick(kind: Kind, objects: Sequence[Object], names: Sequence[str]) -> list[Ob
     for name in names:
         uids = [one["metadata"]["uid"] for one in objects if _name(one) == name]
         if len(uids) > 1:
-            raise Ambiguous(
-                f"{len(uids)} {kind.plural} are called {name}", remedy=" or ".join(uids)
-            )
+            raise Ambiguous(f"{len(uids)} {kind.plural} are named {name}", remedy=" or ".join(uids))
     return [called[name] for name in names]
 
 

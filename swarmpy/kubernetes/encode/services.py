@@ -1,6 +1,6 @@
-"""Names and addresses that lead to pods, as Services.
+"""Encodes Kubernetes Services.
 
-A load balancer is one. So is a service of ours whose ports are published: it owns its own.
+Each load balancer is a Service. So is each swarm service that publishes ports itself.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def _balanced_port(port: BalancedPort) -> Object:
 
 
 def _published_port(port: PortConfig) -> Object:
-    """The nodes' port is the one that people know a service of ours by."""
+    """Encode a swarm service's port. Clients know it by its published port, so that is `port`."""
     return given(
         name=port.name,
         protocol=protocol_word(port.protocol).upper(),

@@ -1,4 +1,4 @@
-"""Volumes: a claim is what a manifest asks for, a volume is where its data is."""
+"""Encodes each volume as a PersistentVolumeClaim and, once it is on a node, a PersistentVolume."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOL
 
 
 def _is_template(row: Volume) -> bool:
-    """It only says how the volumes of slots are made."""
+    """Return whether the volume is only the template for per-slot volumes."""
     return row.spec.scope == VOLUME_SCOPE_SLOT and not row.service_id
 
 

@@ -1,9 +1,7 @@
-"""ReplicaSets: those that were asked for, and one for each template of a Deployment.
+"""Encodes services as Deployments, ReplicaSets, ReplicationControllers, Daemon- and StatefulSets.
 
-Between a Deployment and its pods nothing is stored: what its revisions say, it has or had a
-ReplicaSet for, and several revisions with the same template share one.
-
-Services as what looks after pods: Deployment, ReplicaSet and their like.
+The ReplicaSets of a Deployment are not stored. One is derived for each distinct pod template in the
+Deployment's revisions, so revisions with the same template share a ReplicaSet.
 """
 
 from __future__ import annotations
@@ -26,12 +24,12 @@ REVISION = "deployment.kubernetes.io/revision"
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """Of the tasks that a service wants to run."""
+    """Counts of a service's tasks whose desired state is running."""
 
     there: int
     ready: int
     updated: int
-    """Made from the newest spec."""
+    """Tasks that have the current spec version."""
 
     @classmethod
     def of(cls, swarm: Swarm, service: Service) -> Count:
@@ -49,7 +47,7 @@ def services_of(swarm: Swarm, kind: str) -> Iterator[Service]:
 
 
 def workload(swarm: Swarm, service: Service, spec: Object, status: Object) -> Object:
-    """Return the object of a service; what every kind of workload says of itself is filled in."""
+    """Return the object for a service, adding the fields that all workload kinds share."""
     kind, made_like = kind_of(service), swarm.template(service)
     annotations = dict(service.spec.annotations)
     if kind == DEPLOYMENT:
@@ -78,7 +76,7 @@ def workload(swarm: Swarm, service: Service, spec: Object, status: Object) -> Ob
 
 
 def each(kind: str, make: Callable[[Swarm, Service, Count], Object]) -> Callable[[Swarm], Any]:
-    """Return what lists the workloads of a kind."""
+    """Return a function that lists the workloads of a kind."""
 
     def objects(swarm: Swarm) -> Iterator[Object]:
         for service in services_of(swarm, kind):
@@ -111,7 +109,7 @@ def _deployment(swarm: Swarm, service: Service, count: Count) -> Object:
 
 
 def _strategy(update: UpdateConfig) -> Object:
-    """Return how tasks are replaced. Stopping all of them first is Recreate."""
+    """Return the Deployment strategy. An update that stops all tasks first is Recreate."""
     surge, unavailable = budget(update.max_surge), budget(update.max_unavailable)
     if not surge and not unavailable:
         at_once = update.parallelism or 1
@@ -124,7 +122,7 @@ def _strategy(update: UpdateConfig) -> Object:
 
 
 def budget(said: Budget) -> int | str | None:
-    """Return a number of pods, or a share of them as text; None for neither."""
+    """Return a budget as a pod count or a percentage, or None if it is unset."""
     match said.WhichOneof("budget"):
         case "count":
             return said.count
@@ -155,7 +153,7 @@ def _conditions(service: Service, wanted: int, count: Count) -> list[Object]:
 
 
 def replicated(swarm: Swarm, service: Service, count: Count) -> Object:
-    """Return a ReplicaSet or ReplicationController that stands by itself."""
+    """Return a standalone ReplicaSet or ReplicationController."""
     status = {"replicas": count.there, "readyReplicas": count.ready}
     status["availableReplicas"] = count.ready
     return workload(swarm, service, {"replicas": size_of(service) or 0}, status)

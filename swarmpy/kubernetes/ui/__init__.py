@@ -1,1 +1,1 @@
-"""A page that shows the swarm. It asks the API beside it, as kubectl does, for tables and logs."""
+"""The web UI: a page that gets tables and logs from the Kubernetes API, as kubectl does."""

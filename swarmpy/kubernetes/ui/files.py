@@ -1,4 +1,4 @@
-"""Gives a browser the page and what it needs; nothing comes from elsewhere."""
+"""Serves the UI's static files. The page loads nothing from other origins."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FILES = {
     "page.css": ("page.css", "text/css"),
     "page.js": ("page.js", "text/javascript"),
 }
-"""What stands behind `ROOT` -> the file, and what it is."""
+"""Path below `ROOT` -> file name and media type."""
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; connect-src 'self'; script-src 'self'; "
     "style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -25,16 +25,16 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
 }
 FIRST = ("pods", "deployments", "services", "jobs", "cronjobs", "nodes", "events")
-"""What people look at most; the rest follows in kubectl's order."""
+"""The most used resources, listed first. The rest follow in kubectl's order."""
 
 
 def file_of(path: str) -> Response:
-    """Return what is at a path that begins with `ROOT`. Raises NotFound."""
+    """Return the response for a path that starts with `ROOT`. Raises NotFound."""
     name = path.removeprefix(ROOT)
     if name == "kinds":
         return JSONResponse(_kinds())
     if name not in FILES:
-        raise NotFound("there is no such page")
+        raise NotFound("page not found")
     file, media_type = FILES[name]
     return Response(_read(file), media_type=media_type, headers=HEADERS)
 
@@ -45,7 +45,7 @@ def _read(name: str) -> bytes:
 
 
 def _kinds() -> list[dict[str, object]]:
-    """Return what there are tables of, and where."""
+    """Return the resource types and their API paths."""
     first = [find_kind(name) for name in FIRST]
     return [
         {

@@ -1,0 +1,1 @@
+"""Applies changes and deletions of Kubernetes objects to the swarm objects behind them."""

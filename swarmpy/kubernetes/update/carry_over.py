@@ -1,7 +1,7 @@
-"""Carries what somebody changed in one picture of a thing over to the thing itself.
+"""A three-way merge for protobuf messages: applies the difference between two to a third.
 
-A picture in other people's words says less than a spec does. So a spec is not written anew from a
-picture that was edited: only what differs between the picture before and after goes into it.
+The Kubernetes form of a spec has fewer fields than the spec. Rebuilding the spec from an edited
+object would lose the others, so only the fields that the edit changed are copied.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 
 def carry_over(before: Message, after: Message, to: Message) -> None:
-    """Change `to` as `after` differs from `before`; all three are of one type."""
+    """Apply the changes from `before` to `after` to `to`. All three have the same type."""
     for field in before.DESCRIPTOR.fields:
         one, other = getattr(before, field.name), getattr(after, field.name)
         if _is_map(field):
@@ -49,7 +49,7 @@ def _carry_entries(one: Any, other: Any, to: Any, field: Any) -> None:
 
 
 def _carry_items(one: Any, other: Any, to: Any, field: Any) -> None:
-    """Change items in their places where they are as many as before; else take the new ones."""
+    """Merge items by position if the lengths are equal; otherwise replace the list."""
     if field.message_type is not None and len(one) == len(other) == len(to):
         for before, after, target in zip(one, other, to, strict=True):
             carry_over(before, after, target)

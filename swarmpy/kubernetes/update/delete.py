@@ -1,4 +1,4 @@
-"""What deleting an object does to the swarm."""
+"""Deletes the swarm objects behind a Kubernetes object."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
 Row = tuple[str, str]
-"""Table and id of what is gone once it is over."""
+"""The table and ID of a stored object that disappears when the deletion completes."""
 
 TABLES = ("stacks", "services", "tasks", "cron_jobs")
-"""What has to be known of what is deleted."""
+"""The store tables that a deletion needs to read."""
 GRACE_MIN_S = 1
 """A grace period of 0 becomes this: the stop signal is always sent first."""
 _OF_ROWS: dict[str, tuple[str, Callable[[Client, str], Awaitable[object]]]] = {
@@ -52,9 +52,9 @@ _BY_NAME = {
     "RoleBinding": ("role_bindings", "role binding"),
     "ClusterRoleBinding": ("role_bindings", "role binding"),
 }
-"""Kind -> table, and what its rows are called where any object of a stack can be removed."""
+"""Kind -> its table and its `ObjectName.kind` in a DeleteObjects request."""
 _SAID = {"HorizontalPodAutoscaler": "autoscaler", "PodDisruptionBudget": "disruption budget"}
-"""Kind -> what it is called. It is only said of a service, which stays."""
+"""Kind -> its `ObjectName.kind`. These are settings of a service, which is not deleted."""
 
 
 async def remove(
@@ -66,12 +66,12 @@ async def remove(
     grace_s: int | None = None,
     warn: Callable[[str], object] = lambda _message: None,
 ) -> list[Row]:
-    """Begin to remove an object; return the rows that go.
+    """Start deleting an object. Return the stored objects that will disappear.
 
     `grace_s` overrides the grace period of a Pod. As in Kubernetes, other kinds have none.
 
     Raises:
-        InvalidInput: it cannot be removed by itself.
+        InvalidInput: the object cannot be deleted directly.
     """
     uid = one["metadata"]["uid"]
     match kind.name:
@@ -118,7 +118,7 @@ async def check_removal(client: Client, picture: Picture, kind: Kind, one: Objec
 
 
 def _not_deletable(kind: Kind) -> InvalidInput:
-    return InvalidInput(f"{kind.plural} come and go by themselves; they cannot be deleted")
+    return InvalidInput(f"{kind.plural} are managed by the swarm and cannot be deleted")
 
 
 def _check_unused(picture: Picture, noun: str, uid: str) -> None:
@@ -149,17 +149,17 @@ def _check_node(node: Node, name: str) -> None:
 
 
 def _stored_names(picture: Picture, kind: Kind, uid: str) -> list[ObjectName]:
-    """Return the names under which DeleteObjects knows an object. Raises InvalidInput."""
+    """Return the names that identify an object in a DeleteObjects request. Raises InvalidInput."""
     if kind.name in _SAID:
         return [ObjectName(kind=_SAID[kind.name], name=picture.services[uid].spec.name)]
     table, noun = _BY_NAME[kind.name]
     if uid not in picture.tables[table]:
-        raise InvalidInput(f"{uid} is always there; it cannot be deleted")
+        raise InvalidInput(f"{uid} is built in and cannot be deleted")
     return [ObjectName(kind=noun, name=name) for name in _parts(picture, table, uid).values()]
 
 
 def _parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
-    """Return id -> name of the rows that an object is: of an Ingress, all its routes."""
+    """Return ID -> name of the stored objects behind an object. An Ingress has several routes."""
     names = {
         row_id: str(row.name if isinstance(row, Stack) else row.spec.name)
         for row_id, row in picture.tables[table].items()
@@ -169,7 +169,7 @@ def _parts(picture: Picture, table: str, uid: str) -> dict[str, str]:
 
 
 def may_be_evicted(picture: Picture, pod: Object) -> bool:
-    """Say whether the disruption budget over a pod lets one more go."""
+    """Return whether the pod's disruption budget allows another eviction."""
     service = picture.services[picture.tasks[pod["metadata"]["uid"]].service_id]
     if not service.spec.HasField("disruption"):
         return True
@@ -177,7 +177,7 @@ def may_be_evicted(picture: Picture, pod: Object) -> bool:
 
 
 async def _pod(client: Client, picture: Picture, task_id: str) -> Row:
-    """Stop a task. One that nothing takes the place of goes with its service."""
+    """Stop a task. A standalone pod is removed together with its service."""
     service = picture.services[picture.tasks[task_id].service_id]
     if is_bare(service):
         await client.remove_service(service.id)
@@ -203,7 +203,7 @@ async def _pod_with_grace(
 
 
 async def _replica_set(client: Client, picture: Picture, uid: str) -> list[Row]:
-    """Remove a service; of one that a Deployment made, its pods: the Deployment makes others."""
+    """Delete a standalone ReplicaSet. For a Deployment's, delete its pods, which are replaced."""
     if uid in picture.services:
         await client.remove_service(uid)
         return [("services", uid)]
@@ -220,7 +220,7 @@ async def _replica_set(client: Client, picture: Picture, uid: str) -> list[Row]:
 
 
 async def _unpublish(client: Client, service_id: str) -> None:
-    """Close the ports of a service of ours; its tasks run on."""
+    """Remove the ports of a swarm service. Its tasks keep running."""
     service = await client.service(service_id)
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)

@@ -1,4 +1,4 @@
-"""Changes what people may say of a node: its labels, its taints, and whether it gets pods."""
+"""Applies changes to a Node's labels, taints and `unschedulable` flag."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ EFFECTS = {word: effect for effect, word in TAINT_EFFECTS.items()}
 
 
 async def change_node(client: Client, before: Object, after: Object) -> None:
-    """Make a node differ as one object does from the other; all else in them counts nothing."""
+    """Apply the differences between two Node objects. All other fields are ignored."""
     uid = before["metadata"]["uid"]
     old, new = (one["metadata"].get("labels", {}) for one in (before, after))
     added = {name: value for name, value in new.items() if old.get(name) != value}
@@ -32,7 +32,7 @@ async def change_node(client: Client, before: Object, after: Object) -> None:
 
 
 def _taints(one: Object) -> list[dict[str, Any]]:
-    """Return its taints without that which says again that it gets no pods."""
+    """Return the node's taints, except the one that mirrors `spec.unschedulable`."""
     found = one.get("spec", {}).get("taints") or []
     return [taint for taint in found if taint["key"] != "node.kubernetes.io/unschedulable"]
 

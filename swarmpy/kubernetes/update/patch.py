@@ -1,4 +1,4 @@
-"""Patches: what somebody wants to be different in an object, written over it.
+"""Applies JSON merge, strategic merge and JSON patches to objects.
 
 Sources: RFC 7386 (merge); RFC 6902 (JSON); Kubernetes' sig-api-machinery/strategic-merge-patch.md.
 """
@@ -28,8 +28,8 @@ KEYS: Mapping[str, Sequence[str]] = {
     "volumeMounts": ("mountPath",),
     "volumes": ("name",),
 }
-"""Lists whose items are told apart, and by which of their fields: the first that a patch uses. All
-other lists are written anew.
+"""List field -> its candidate merge keys. The first key that the patch uses applies. All other
+lists are replaced.
 """
 ORDER, REMOVED, KEPT, DIRECTIVE = (
     "$setElementOrder/",
@@ -40,7 +40,7 @@ ORDER, REMOVED, KEPT, DIRECTIVE = (
 
 
 def merged(value: Any, part: Any) -> Any:
-    """Return `value` with `part` written over it: null takes away, a list takes a list's place."""
+    """Apply a JSON merge patch: null removes a field, and a list replaces a list."""
     if not isinstance(part, dict):
         return part
     found = dict(value) if isinstance(value, dict) else {}
@@ -53,10 +53,10 @@ def merged(value: Any, part: Any) -> Any:
 
 
 def strategically_merged(value: Any, part: Any) -> Any:
-    """Return what `merged` does, but with lists of `KEYS` merged item by item.
+    """Apply a strategic merge patch: like `merge_patch`, but lists with a merge key are merged.
 
     Raises:
-        InvalidInput: what the patch says of a list is none, or a key is no plain value.
+        InvalidInput: a list directive is not a list, or a merge key is not a scalar.
     """
     try:
         return _fields(value, part)
@@ -92,7 +92,7 @@ def _fields(value: Any, part: Any) -> Any:
 def _items(
     present: Sequence[Any], wanted: Sequence[Any], keys: Sequence[str], order: Sequence[Any]
 ) -> list[Any]:
-    """Return a list with each item written over the one that has its key."""
+    """Merge each patch item into the existing item that has the same merge key."""
     if not all(isinstance(one, dict) for one in (*present, *wanted, *order)):
         return [*wanted]
     if any(one.get(DIRECTIVE) == "replace" for one in wanted):
@@ -109,13 +109,13 @@ def _items(
 
 
 def changed_by_operations(value: Any, operations: Any) -> Any:
-    """Return what a list of add, remove, replace, move, copy and test makes of it.
+    """Apply a JSON patch: a list of add, remove, replace, move, copy and test operations.
 
     Raises:
-        InvalidInput: one of them is wrong, or does not fit what is there.
+        InvalidInput: an operation is invalid or does not apply to the object.
     """
     if not isinstance(operations, list):
-        raise InvalidInput("the patch cannot be applied: it is no list of operations")
+        raise InvalidInput("the patch cannot be applied: expected a list of operations")
     try:
         return jsonpatch.apply_patch(value, operations)
     except (jsonpatch.JsonPatchException, jsonpatch.JsonPointerException, TypeError) as error:
@@ -127,4 +127,4 @@ PATCHES: Mapping[str, Callable[[Any, Any], Any]] = {
     "merge": merged,
     "json": changed_by_operations,
 }
-"""What people call them -> what they do to an object."""
+"""Patch type, as in `kubectl patch --type` -> the function that applies it."""

@@ -1,4 +1,4 @@
-"""Writes back an object that was changed in Kubernetes' words: what was not changed stays."""
+"""Writes an edited Kubernetes object back to the swarm, keeping the fields that did not change."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FIELD_OF = {
     "load_balancers": "load_balancers",
     "network_policies": "network_policies",
 }
-"""Table -> the field of a stack's spec that has its rows' specs."""
+"""Store table -> the StackSpec field that holds its specs."""
 
 
 async def rewrite(  # noqa: PLR0913  the last two are the options of a request
@@ -36,13 +36,13 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
     dry_run: bool = False,
     unknown_fields: UnknownFields = UnknownFields.REJECT,
 ) -> None:
-    """Change the row behind an object as `after`, the manifest that became of it, differs.
+    """Apply the differences between `before` and the edited manifest `after` to the stored object.
 
-    `reason` is remembered with the revision. A dry run only validates the change.
+    `reason` is recorded with the revision. A dry run only validates the change.
 
     Raises:
-        InvalidInput: it cannot be changed, or not in this manner.
-        Conflict: somebody else has changed it meanwhile.
+        InvalidInput: the object cannot be changed, or the change is invalid.
+        Conflict: the object was changed concurrently.
     """
     if before["kind"] == "Namespace":
         await client.apply_objects(load_objects([("Namespace", after)]).asked.request())
@@ -52,7 +52,7 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
     is_owned = before["kind"] == "Pod" or (before["kind"] == "Service" and table == "services")
     if table is None or is_owned:
         raise InvalidInput(
-            f"a {before['kind']} cannot be changed", remedy="change what it comes from"
+            f"a {before['kind']} cannot be changed", remedy="change the object that owns it"
         )
     row = picture.tables[table][uid]
     spec = type(row.spec)()
@@ -63,7 +63,9 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
     spec.name = family_of(row) if isinstance(row, Config) else row.spec.name
     if table in {"configs", "network_policies"}:
         if not row.stack_id:
-            raise InvalidInput(f"{spec.name} is in no stack", remedy="its own command changes it")
+            raise InvalidInput(
+                f"{spec.name} is not in a stack", remedy="change it with its swarmpy command"
+            )
         stack = StackSpec(name=picture.tables["stacks"][row.stack_id].name)
         getattr(stack, FIELD_OF[table]).append(spec)
         request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
@@ -79,7 +81,7 @@ async def rewrite(  # noqa: PLR0913  the last two are the options of a request
 
 
 def _read(name: str, manifest: str, table: str, unknown_fields: UnknownFields) -> Any:
-    """Return the spec that a manifest of one object asks for. Raises InvalidManifest."""
+    """Decode a manifest with one object into its spec. Raises InvalidManifest."""
     [stack] = load_objects([(name, manifest)], unknown_fields=unknown_fields).asked.stacks.values()
     [spec] = getattr(stack, FIELD_OF[table])
     return spec

@@ -1,4 +1,4 @@
-"""What kubectl 1.37 sent for its own commands, and what it means: sent_by_kubectl.txt."""
+"""Decodes protobuf bodies recorded from kubectl 1.37, which are in sent_by_kubectl.txt."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SENT = Path(__file__).with_name("sent_by_kubectl.txt").read_text().rstrip().spli
 @pytest.mark.parametrize(
     "recorded", SENT, ids=lambda text: text.splitlines()[0][len("$ kubectl ") :]
 )
-def test_what_kubectl_sends_is_understood(recorded: str) -> None:
+def test_recorded_kubectl_requests_are_decoded(recorded: str) -> None:
     _, sent, meant = recorded.splitlines()
     assert read_binary(base64.b64decode(sent)) == json.loads(meant)
 
@@ -29,18 +29,18 @@ def _sent(kind: str, raw: bytes) -> bytes:
 
 
 @pytest.mark.parametrize(
-    ("sent", "says"),
+    ("sent", "message"),
     [
-        (_sent("PriorityClass", b""), "a PriorityClass is only read as JSON"),
-        (_sent("ConfigMap", b"\x20\x01"), "field 4 of ConfigMap is only read as JSON"),
-        (_sent("ConfigMap", b"\xff"), "cannot be read"),
-        (b"nonsense", "cannot be read"),
+        (_sent("PriorityClass", b""), "PriorityClass is only supported as JSON"),
+        (_sent("ConfigMap", b"\x20\x01"), "field 4 of ConfigMap is only supported as JSON"),
+        (_sent("ConfigMap", b"\xff"), "invalid protobuf body"),
+        (b"nonsense", "invalid protobuf body"),
     ],
 )
-def test_what_would_be_lost_is_refused(sent: bytes, says: str) -> None:
-    with pytest.raises(InvalidInput, match=says):
+def test_unsupported_or_invalid_bodies_are_rejected(sent: bytes, message: str) -> None:
+    with pytest.raises(InvalidInput, match=message):
         read_binary(sent)
 
 
-def test_what_says_nothing_is_passed_over() -> None:
+def test_an_unknown_field_with_a_zero_value_is_ignored() -> None:
     assert read_binary(_sent("ConfigMap", b"\x20\x00")) == {"apiVersion": "v1", "kind": "ConfigMap"}

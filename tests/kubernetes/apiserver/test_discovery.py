@@ -16,7 +16,7 @@ def _of(version: str) -> list[dict[str, Any]]:
     return resources
 
 
-def test_each_group_names_its_present_version_first() -> None:
+def test_each_group_prefers_its_current_version() -> None:
     groups = answer("/apis")
     assert groups is not None
     preferred = {one["name"]: one["preferredVersion"]["version"] for one in groups["groups"]}
@@ -25,7 +25,7 @@ def test_each_group_names_its_present_version_first() -> None:
     assert preferred["extensions"] == "v1beta1"
 
 
-def test_every_resource_that_is_named_has_a_place() -> None:
+def test_every_advertised_resource_has_a_valid_path() -> None:
     objects = [version for version in versions() if "k8s.io/v1" not in version or "rbac" in version]
     for version in objects:
         root = "/api/v1" if version == "v1" else f"/apis/{version}"
@@ -37,8 +37,8 @@ def test_every_resource_that_is_named_has_a_place() -> None:
             assert place.namespace == ("shop" if one["namespaced"] else None)
 
 
-def test_a_short_name_means_one_thing() -> None:
-    """kubectl warns of each that two groups have."""
+def test_short_names_are_unique() -> None:
+    """kubectl warns about a short name that appears in two groups."""
     names = [
         name for version in versions() for one in _of(version) for name in one.get("shortNames", ())
     ]
@@ -56,7 +56,7 @@ def test_a_short_name_means_one_thing() -> None:
         "/api/v1/namespaces/shop/pods/web/log/more",
     ],
 )
-def test_what_is_not_there_has_no_place(path: str) -> None:
+def test_an_unknown_path_is_not_found(path: str) -> None:
     with pytest.raises(NotFound):
         place_of(path)
 
@@ -66,7 +66,7 @@ def test_a_namespace_is_an_object_and_a_scope() -> None:
     assert place_of("/api/v1/namespaces/shop/pods").namespace == "shop"
 
 
-def test_the_schema_lets_the_server_check_what_is_written() -> None:
+def test_the_schema_advertises_server_side_validation() -> None:
     index = answer("/openapi/v3")
     assert index is not None
     found = answer(index["paths"]["apis/apps/v1"]["serverRelativeURL"])

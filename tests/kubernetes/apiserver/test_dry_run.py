@@ -39,7 +39,7 @@ NOT_STORED = {("persistentvolumes", "create"), ("persistentvolumes", "update")}
 
 
 def mutating_routes():
-    """Yield (root path, resource, verb) for all that discovery advertises."""
+    """Yield (root path, resource, verb) for every mutating route that discovery advertises."""
     for version in dict.fromkeys(kind.api_version for kind in KINDS):
         root = f"/apis/{version}" if "/" in version else f"/api/{version}"
         for resource in discovery.answer(root)["resources"]:
@@ -68,7 +68,7 @@ def protobuf(kind, raw):
 
 
 def dry_runs(part, verb, body, content_type):
-    """Yield (query, body, content type) for every place in which a client can ask for one."""
+    """Yield (query, body, content type) for every way in which a client can request a dry run."""
     options, encoded = {"dryRun": ["All"]}, field(5, b"All")
     yield "dryRun=All", body, content_type
     if part == "eviction":

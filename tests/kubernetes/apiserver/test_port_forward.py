@@ -1,4 +1,4 @@
-"""A tunnel of kubectl's, with a port of this machine for that of a pod."""
+"""kubectl's SPDY tunnel, with a local server in place of the pod."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class FakeSocket:
         }
 
     async def send_bytes(self, data: bytes) -> None:
-        if not data.startswith(b"\x80"):  # not what only says that a stream is open
+        if not data.startswith(b"\x80"):  # skip SYN_REPLY control frames
             [frame] = Spdy().read(data)
             self.frames.put_nowait((frame.stream, frame.data, frame.ends))
 
@@ -49,11 +49,11 @@ class OnePort(PodPorts):
 
 @pytest.fixture
 async def socket() -> AsyncIterator[FakeSocket]:
-    async def shout(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def echo_uppercase(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write((await reader.read()).upper())
         writer.close()
 
-    server = await asyncio.start_server(shout, "127.0.0.1", 0)
+    server = await asyncio.start_server(echo_uppercase, "127.0.0.1", 0)
     socket = FakeSocket()
     ports = OnePort(server.sockets[0].getsockname()[1])
     serving = asyncio.create_task(forward(ports, cast("Any", socket)))
@@ -64,7 +64,7 @@ async def socket() -> AsyncIterator[FakeSocket]:
 
 
 async def _shouts(socket: FakeSocket, kubectl: Kubectl, first: int) -> None:
-    """Open a connection, say something, and hear it come back."""
+    """Open a connection, send data and check the reply."""
     number = str(first)
     for data in (
         kubectl.open(first, streamtype="error", port="80", requestid=number),
@@ -80,13 +80,13 @@ async def _shouts(socket: FakeSocket, kubectl: Kubectl, first: int) -> None:
     ]
 
 
-async def test_what_is_sent_arrives_and_comes_back(socket: FakeSocket) -> None:
+async def test_data_is_forwarded_in_both_directions(socket: FakeSocket) -> None:
     kubectl = Kubectl()
     for first in (1, 5):
         await _shouts(socket, kubectl, first)
 
 
-async def test_a_port_that_is_not_there_is_told_and_others_go_on(socket: FakeSocket) -> None:
+async def test_an_unknown_port_is_reported_and_the_tunnel_stays_usable(socket: FakeSocket) -> None:
     kubectl = Kubectl()
     socket.arriving.put_nowait(kubectl.open(1, streamtype="error", port="81", requestid="0"))
     socket.arriving.put_nowait(kubectl.open(3, streamtype="data", port="81", requestid="0"))

@@ -1,4 +1,4 @@
-"""The API over a make-believe swarm, asked as programs ask it."""
+"""HTTP requests to the API server, backed by a fake control API."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Asker:
         headers: Mapping[str, str] | None = None,
         body: object = None,
     ) -> tuple[int, Any]:
-        """Return the status and what the JSON of the answer says; of a watch, each line's."""
+        """Return the status code and the JSON body, or the list of events for a watch."""
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(
             self._root + path, data, headers={**JSON, **(headers or {})}, method=method
@@ -57,7 +57,7 @@ class Asker:
 
 
 @pytest.fixture
-async def ask(tmp_path: Path) -> AsyncIterator[Asker]:
+async def call(tmp_path: Path) -> AsyncIterator[Asker]:
     control = FakeControl()
     stock(control)
     async with (
@@ -74,74 +74,74 @@ async def ask(tmp_path: Path) -> AsyncIterator[Asker]:
             await running
 
 
-async def test_pods_are_a_list_of_pods(ask: Asker) -> None:
-    code, found = await ask(PODS)
+async def test_pods_can_be_listed_and_read(call: Asker) -> None:
+    code, found = await call(PODS)
     assert (code, found["kind"]) == (200, "PodList")
     assert "db-0" in [one["metadata"]["name"] for one in found["items"]]
     assert {one["metadata"]["namespace"] for one in found["items"]} == {"default"}
-    code, pod = await ask(f"{PODS}/db-0")
+    code, pod = await call(f"{PODS}/db-0")
     assert (code, pod["kind"], pod["spec"]["nodeName"]) == (200, "Pod", "beta")
 
 
-async def test_selectors_choose(ask: Asker) -> None:
-    _, found = await ask(f"{PODS}?labelSelector=color%3Dblue&fieldSelector=status.phase%3DRunning")
+async def test_selectors_filter_a_list(call: Asker) -> None:
+    _, found = await call(f"{PODS}?labelSelector=color%3Dblue&fieldSelector=status.phase%3DRunning")
     assert found["items"]
     assert all(one["metadata"]["labels"]["color"] == "blue" for one in found["items"])
 
 
-async def test_kubectl_is_given_a_table(ask: Asker) -> None:
-    _, found = await ask("/api/v1/nodes", headers=TABLE)
+async def test_kubectl_gets_a_table(call: Asker) -> None:
+    _, found = await call("/api/v1/nodes", headers=TABLE)
     assert [one["name"] for one in found["columnDefinitions"]][:3] == ["NAME", "STATUS", "ROLES"]
     assert found["rows"][0]["cells"][:3] == ["alpha", "Ready", "control-plane"]
     assert found["rows"][0]["object"]["kind"] == "PartialObjectMetadata"
 
 
 @pytest.mark.parametrize(
-    ("path", "headers", "code", "says"),
+    ("path", "headers", "code", "message"),
     [
         (f"{PODS}/nothing", {}, 404, 'pods "nothing" not found'),
         ("/apis/example.com/v1/things", {}, 404, "could not find the requested resource"),
-        (f"{PODS}?labelSelector=a+b", {}, 400, "no label selector"),
-        (PODS, {"Origin": "http://example.com"}, 403, "pages of other sites"),
+        (f"{PODS}?labelSelector=a+b", {}, 400, "invalid label selector"),
+        (PODS, {"Origin": "http://example.com"}, 403, "cross-origin requests"),
     ],
 )
-async def test_a_refusal_is_a_status(
-    ask: Asker, path: str, headers: Mapping[str, str], code: int, says: str
+async def test_an_error_is_returned_as_a_status(
+    call: Asker, path: str, headers: Mapping[str, str], code: int, message: str
 ) -> None:
-    found, status = await ask(path, headers=headers)
+    found, status = await call(path, headers=headers)
     assert (found, status["kind"], status["code"]) == (code, "Status", code)
-    assert says in status["message"]
+    assert message in status["message"]
 
 
-async def test_nobody_comes_here_by_another_name(ask: Asker) -> None:
-    """A page that has its own name lead to 127.0.0.1 could read the answers."""
+async def test_an_unknown_host_header_is_rejected(call: Asker) -> None:
+    """Otherwise a web page could read the responses through DNS rebinding to 127.0.0.1."""
     with pytest.raises(IndexError):
-        await ask(PODS, headers={"Host": "example.com"})
+        await call(PODS, headers={"Host": "example.com"})
 
 
-async def test_a_watch_goes_on_from_a_list(ask: Asker) -> None:
-    _, listed = await ask(PODS)
+async def test_a_watch_resumes_from_a_list(call: Asker) -> None:
+    _, listed = await call(PODS)
     since = listed["metadata"]["resourceVersion"]
-    _, events = await ask(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion={since}")
+    _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion={since}")
     assert events == []
-    _, events = await ask(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion=1")
+    _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&resourceVersion=1")
     assert [(one["type"], one["object"]["code"]) for one in events] == [("ERROR", 410)]
-    _, events = await ask(f"{PODS}?watch=true&timeoutSeconds=0.2&sendInitialEvents=true")
+    _, events = await call(f"{PODS}?watch=true&timeoutSeconds=0.2&sendInitialEvents=true")
     assert [one["type"] for one in events] == ["ADDED"] * len(listed["items"]) + ["BOOKMARK"]
 
 
-async def test_the_size_of_a_workload_is_an_object_of_its_own(ask: Asker) -> None:
+async def test_the_scale_subresource_can_be_read_and_patched(call: Asker) -> None:
     path = "/apis/apps/v1/namespaces/default/deployments/webserver-blue/scale"
-    _, scale = await ask(path)
+    _, scale = await call(path)
     assert (scale["kind"], scale["spec"]["replicas"]) == ("Scale", 3)
     patch = {"Content-Type": "application/merge-patch+json"}
-    _, scale = await ask(path, method="PATCH", headers=patch, body={"spec": {"replicas": 5}})
+    _, scale = await call(path, method="PATCH", headers=patch, body={"spec": {"replicas": 5}})
     assert scale["spec"]["replicas"] == 5
-    _, one = await ask(path.removesuffix("/scale"))
+    _, one = await call(path.removesuffix("/scale"))
     assert one["spec"]["replicas"] == 5
 
 
-async def test_an_object_is_made_once(ask: Asker) -> None:
+async def test_create_rejects_duplicates_and_invalid_bodies(call: Asker) -> None:
     body = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -155,24 +155,24 @@ async def test_an_object_is_made_once(ask: Asker) -> None:
         },
     }
     path = "/apis/apps/v1/namespaces/default/deployments"
-    code, made = await ask(path, method="POST", body=body)
+    code, made = await call(path, method="POST", body=body)
     assert (code, made["metadata"]["name"]) == (201, "new")
-    code, status = await ask(path, method="POST", body=body)
+    code, status = await call(path, method="POST", body=body)
     assert (code, status["reason"]) == (409, "AlreadyExists")
     body["metadata"] = {"name": "new", "namespace": "other"}
-    code, status = await ask(path, method="POST", body=body)
+    code, status = await call(path, method="POST", body=body)
     assert (code, status["message"]) == (
         400,
-        "namespace: the object says 'other', and the request 'default'",
+        "namespace is 'other' in the body but 'default' in the URL",
     )
-    code, status = await ask(PODS, method="POST", body=body)
-    assert (code, "kind: the object says" in status["message"]) == (400, True)
+    code, status = await call(PODS, method="POST", body=body)
+    assert (code, "kind is 'Deployment' in the body" in status["message"]) == (400, True)
     body["metadata"], body["spec"] = {"name": "wrong"}, {"nonsense": 1}
-    code, status = await ask(path, method="POST", body=body)
+    code, status = await call(path, method="POST", body=body)
     assert (code, "unknown key 'nonsense'" in status["message"]) == (400, True)
-    code, _ = await ask(f"{path}/new", method="DELETE")
+    code, _ = await call(f"{path}/new", method="DELETE")
     assert code == 200
-    assert (await ask(f"{path}/new"))[0] == 404
+    assert (await call(f"{path}/new"))[0] == 404
 
 
 @pytest.mark.parametrize(
@@ -191,9 +191,9 @@ async def test_an_object_is_made_once(ask: Asker) -> None:
     ids=str,
 )
 @pytest.mark.parametrize("part", ["", "/scale"])
-async def test_what_makes_no_sense_is_refused(ask: Asker, body: object, part: str) -> None:
+async def test_a_malformed_body_is_rejected(call: Asker, body: object, part: str) -> None:
     path = f"/apis/apps/v1/namespaces/default/deployments/webserver-blue{part}"
     for method, kind in (("PATCH", "strategic-merge-patch+json"), ("PUT", "json")):
         headers = {"Content-Type": f"application/{kind}"}
-        code, status = await ask(path, method=method, headers=headers, body=body)
+        code, status = await call(path, method=method, headers=headers, body=body)
         assert code in ({200, 400} if part else {400}), status

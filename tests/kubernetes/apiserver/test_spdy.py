@@ -24,12 +24,12 @@ def test_kubectl_opens_a_stream(piece_length: int) -> None:
     assert found == [Frame(1, headers=headers)]
 
 
-def test_data_comes_as_it_was_written() -> None:
+def test_data_frames_round_trip() -> None:
     written = Spdy.write(3, b"hello") + Spdy.write(3, b"", ends=True)
     assert list(Spdy().read(written)) == [Frame(3, b"hello"), Frame(3, ends=True)]
 
 
-def test_an_answer_can_be_read_by_the_other_end() -> None:
+def test_the_client_can_decode_a_reply() -> None:
     spdy, inflate = Spdy(), zlib.decompressobj(zdict=DICTIONARY)
     for stream in (1, 3):
         answer = spdy.accept(stream)
@@ -38,7 +38,7 @@ def test_an_answer_can_be_read_by_the_other_end() -> None:
 
 
 class Kubectl:
-    """Writes as it does."""
+    """Encodes frames as kubectl does."""
 
     def __init__(self) -> None:
         self._deflate = zlib.compressobj(zdict=DICTIONARY)

@@ -40,34 +40,34 @@ async def _events(
     ]
 
 
-async def test_it_tells_what_came_changed_and_went() -> None:
+async def test_a_watch_reports_deleted_added_and_modified_objects() -> None:
     before = _listing(1, _pod("a"), _pod("b"), _pod("x", namespace="other"))
     after = _listing(2, _pod("b", "Failed"), _pod("c"))
     said = await _events(before, after, since=before.by_uid)
     assert said == [("DELETED", "a"), ("ADDED", "c"), ("MODIFIED", "b")]
 
 
-async def test_only_what_is_meant_is_told() -> None:
+async def test_only_selected_objects_are_reported() -> None:
     said = await _events(_listing(1, _pod("a"), _pod("b")), since={}, labels="app=b")
     assert said == [("ADDED", "b")]
 
 
-async def test_a_mark_stands_between_what_was_there_and_what_is_new() -> None:
+async def test_a_bookmark_follows_the_initial_events() -> None:
     one, two = _listing(1, _pod("a")), _listing(2, _pod("a"), _pod("b"))
     said = await _events(one, two, since={}, is_told_all=True)
     assert said == [("ADDED", "a"), ("BOOKMARK", ""), ("ADDED", "b")]
 
 
-async def test_whoever_comes_too_late_is_told_to_list_anew() -> None:
+async def test_an_expired_resource_version_is_an_error_event() -> None:
     assert await _events(_listing(9), since=None) == [("ERROR", "Expired")]
 
 
-async def test_it_ends_with_why() -> None:
+async def test_a_failure_ends_the_watch_with_an_error_event() -> None:
     said = await _events(_listing(1), since={}, error=Unavailable("gone"))
     assert said == [("ERROR", "ServiceUnavailable")]
 
 
-def test_the_oldest_lists_are_forgotten_first() -> None:
+def test_the_oldest_listings_are_evicted_first() -> None:
     kept = Listings()
     half: dict[str, Any] = {str(number): {} for number in range(REMEMBERED // 2)}
     for index in (1, 2, 3):

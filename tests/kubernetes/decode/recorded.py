@@ -1,6 +1,6 @@
-"""What manifests of Kubernetes come to, as text: beside each of `cases` is what it gave last.
+"""Golden outputs for the manifests in `cases`: each has a .txt file with its decoded form.
 
-python -m tests.kubernetes.decode.recorded      write them anew, then read the difference
+To re-record them, run `python -m tests.kubernetes.decode.recorded` and review the diff.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CASES = sorted(
 
 
 def outcome(path: Path) -> str:
-    """Return the warnings and the request that a manifest comes to, or its faults."""
+    """Return a manifest's warnings and request as text, or its errors."""
     try:
         loaded = load_objects([(path.name, path.read_text())])
     except SwarmPyError as error:

@@ -1,4 +1,4 @@
-"""Every case comes to what is written beside it."""
+"""Every manifest in `cases` decodes to its recorded output."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ from tests.kubernetes.decode.recorded import CASES, outcome
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda path: path.stem)
-def test_a_manifest_comes_to_what_is_recorded(case: Path) -> None:
+def test_a_manifest_matches_its_recorded_output(case: Path) -> None:
     assert outcome(case) == case.with_suffix(".txt").read_text()

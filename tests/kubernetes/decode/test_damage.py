@@ -1,4 +1,4 @@
-"""Whatever is wrong with a manifest, it is read or refused, and nothing breaks."""
+"""A corrupted manifest is either decoded or rejected; it never crashes the decoder."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import load_objects
 from tests.kubernetes.decode.recorded import CASES
 
-WHOLE = ("around", "deployment", "node-agent", "pod", "traffic", "workloads")
+WHOLE = ("deployment", "node-agent", "pod", "supporting-objects", "traffic", "workloads")
 OBJECTS = [
     item for case in CASES if case.stem in WHOLE for item in yaml.safe_load_all(case.read_text())
 ]
@@ -40,7 +40,7 @@ def places(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
 
 @settings(max_examples=300)
 @given(st.data())
-def test_a_damaged_manifest_is_read_or_refused(data: st.DataObject) -> None:
+def test_a_corrupted_manifest_is_decoded_or_rejected(data: st.DataObject) -> None:
     item = copy.deepcopy(data.draw(st.sampled_from(OBJECTS)))
     *above, last = data.draw(st.sampled_from(list(places(item))))
     holder = item

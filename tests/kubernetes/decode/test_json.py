@@ -13,7 +13,7 @@ NAMES = ("configmap", "cronjob", "deployment-green", "secrets", "service")
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_an_object_in_json_is_the_one_in_yaml(name: str) -> None:
+def test_json_and_yaml_decode_to_the_same_request(name: str) -> None:
     written = (Path(__file__).parent / "cases" / f"tutorial-{name}.yaml").read_text()
     text = re.sub(r"\s+//.*", "", written)
     [one] = yaml.safe_load_all(text)
@@ -23,7 +23,7 @@ def test_an_object_in_json_is_the_one_in_yaml(name: str) -> None:
 
 
 @pytest.mark.parametrize("indent", [None, 2])
-def test_objects_in_json_may_follow_each_other(indent: int | None) -> None:
+def test_json_objects_may_be_concatenated(indent: int | None) -> None:
     written = [
         json.dumps(
             {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}, indent=indent

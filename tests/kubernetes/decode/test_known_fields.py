@@ -1,5 +1,6 @@
-"""No field of Kubernetes' is unknown: each has an effect, or is warned of, or is refused with what
-to do instead. What there is to know is what its own client knows.
+"""The decoders know every field of the official Kubernetes client's models.
+
+Each field takes effect, causes a warning, or is rejected with a remedy.
 """
 
 from __future__ import annotations
@@ -20,17 +21,17 @@ KINDS = (
     *("Service", "ServiceAccount", "StatefulSet"),
 )
 REFUSED = {"csi", "ephemeralContainers", "flexVolume", "resource"}
-"""With a remedy of their own."""
+"""Rejected with a specific remedy."""
 ELSEWHERE = {"externalName", "status", "subjects"}
-"""Known where they mean something, or passed over as a whole."""
+"""Only read where they apply, or ignored entirely."""
 DEEPEST = 8
 OF = re.compile(r"(?:list|dict)[\[(](?:str, )?(.*)[\])]")
 
 
 def unknown(model: Any, kind: str, path: tuple[str, ...]) -> Iterator[str]:
-    """Yield each field below a path that the reader of a kind does not know."""
+    """Yield each field below a path that the kind's decoder does not know."""
     known = set(known_fields(kind, path))
-    if not known:  # passed over, or a plain value
+    if not known:  # an ignored field or a scalar
         return
     for attribute, name in model.attribute_map.items():
         if name in REFUSED | ELSEWHERE:

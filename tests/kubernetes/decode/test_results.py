@@ -1,4 +1,4 @@
-"""What became of an object, in one word."""
+"""The outcome that is reported for each applied object."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from swarmpy.pb.control_pb2 import ObjectName, StackChange
         ((), "unchanged"),
     ],
 )
-def test_the_first_part_tells_unless_only_another_one_changed(
+def test_the_first_part_decides_unless_only_another_part_changed(
     actions: tuple[str, ...], word: str
 ) -> None:
     changes = [StackChange(kind="k", name=str(n), action=one) for n, one in enumerate(actions)]

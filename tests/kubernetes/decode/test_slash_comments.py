@@ -70,7 +70,7 @@ def test_only_comments_are_removed(text, expected, prefix, newline):
 def test_warnings_report_what_was_removed_and_what_was_kept():
     _, warnings = read("replicas: 3 // pods\nvalue: a // b\nname: 'a // b' # c // d\n")
     assert warnings == [
-        "it:1:11 comments: // begins no comment in YAML; it was read as one, write #",
+        "it:1:11 comments: // was treated as a comment, but YAML comments start with #",
         "it:2:8 comments: // is part of this value; write # for a comment, or quote the value",
     ]
 

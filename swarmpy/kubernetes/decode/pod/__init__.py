@@ -1,0 +1,1 @@
+"""Decodes a PodSpec: containers, volumes, probes, placement and security settings."""

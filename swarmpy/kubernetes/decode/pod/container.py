@@ -1,14 +1,11 @@
-"""One container of a pod.
-
-A container's environment: values, keys of ConfigMaps and Secrets, and what the pod itself is.
-"""
+"""Decodes one container of a pod, including its environment variables and ports."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
 
-from swarmpy.core.model.protocol import PROTOCOLS as BY_WORD
+from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
 from swarmpy.kubernetes.decode.pod.downward_api import literal, read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
 from swarmpy.kubernetes.decode.pod.resources import read_amount, read_resources
@@ -30,7 +27,7 @@ from swarmpy.pb.types_pb2 import (
 
 
 def read_environment(item: Reader, container: ContainerSpec, scope: PodScope) -> None:
-    """Fill in what `env` and `envFrom` say."""
+    """Read `env` and `envFrom`."""
     for variable in item.readers("env"):
         name = variable.text("name")
         if not name or "=" in name:
@@ -40,7 +37,7 @@ def read_environment(item: Reader, container: ContainerSpec, scope: PodScope) ->
             container.environment[name] = literal(variable.text("value"))
         else:
             if variable.has("value"):
-                variable.fault("value", "is there, and valueFrom is, too", "one of them")
+                variable.fault("value", "is set together with valueFrom", "only one of them")
             _read_source(name, source, container, scope)
     for section in item.readers("envFrom"):
         found = EnvironmentSource(prefix=section.text("prefix"))
@@ -73,16 +70,16 @@ def _refer(
 ) -> None:
     given = [key for key in (config, secret) if source.has(key)]
     if len(given) != 1:
-        what = "names both" if given else "names nothing"
+        what = "has two sources" if given else "has no source"
         source.problems.add(source.place, source.path, what, f"one of {config} and {secret}")
         return
     section = source.section(given[0])
-    assert section is not None, "it is there"
+    assert section is not None, "checked above"
     reference = read_reference(section, scope.namespace)
     if found.variable:
         reference.key = section.text("key")
         if not reference.key:
-            section.fault("key", "is missing", "one of its keys", "write it")
+            section.fault("key", "is missing", "a key of the ConfigMap or Secret", "add it")
     found.optional = section.boolean("optional")
     section.done()
     (found.config if given[0] == config else found.secret).CopyFrom(reference)
@@ -93,12 +90,12 @@ PULL_POLICIES = {
     "IfNotPresent": PULL_POLICY_IF_NOT_PRESENT,
     "Never": PULL_POLICY_NEVER,
 }
-PROTOCOLS = {word.upper(): number for word, number in BY_WORD.items()}
+PROTOCOLS = {word.upper(): number for word, number in PROTOCOLS_BY_NAME.items()}
 IGNORED = {
-    "resizePolicy": "a change of resources replaces the pod",
-    "restartPolicyRules": "the pod's restartPolicy holds",
-    "terminationMessagePath": "a container's last lines are in its log",
-    "terminationMessagePolicy": "a container's last lines are in its log",
+    "resizePolicy": "changing resources replaces the pod",
+    "restartPolicyRules": "the pod's restartPolicy applies",
+    "terminationMessagePath": "use the container's log instead",
+    "terminationMessagePolicy": "use the container's log instead",
 }
 REFUSED = {"volumeDevices": "mount the volume as a directory under volumeMounts"}
 _PLACEHOLDER = re.compile(r"<[A-Za-z][\w -]*>")
@@ -107,7 +104,7 @@ _PLACEHOLDER = re.compile(r"<[A-Za-z][\w -]*>")
 def read_container(
     pod: Reader, item: Reader, volumes: Mapping[str, Show], scope: PodScope
 ) -> tuple[ContainerSpec, list[PortConfig]]:
-    """Return the container, and where it listens."""
+    """Return the container and its ports."""
     context = scope.context
     container = ContainerSpec(
         name=item.text("name"),
@@ -122,7 +119,7 @@ def read_container(
         expands=True,
     )
     if not container.name:
-        item.fault("name", "is missing", "the container's name", "write it")
+        item.fault("name", "is missing", "the container's name", "add it")
     ports = _read_ports(item)
     named = {port.name: port.target for port in ports if port.name}
     read_resources(item, container, context)
@@ -132,7 +129,7 @@ def read_container(
     read_hooks(item, container, named, context)
     read_security(pod, item, container, context)
     context.ignore(item, IGNORED)
-    item.text("restartPolicy")  # of an init container, which the pod's reader looks at
+    item.text("restartPolicy")  # `read_pod` handles this for init containers
     item.done(REFUSED)
     return container, ports
 
@@ -140,21 +137,23 @@ def read_container(
 def _image(item: Reader) -> str:
     image = item.text("image")
     if not image:
-        item.fault("image", "is missing", "the name of an image", "write it")
+        item.fault("image", "is missing", "the name of an image", "add it")
     elif placeholder := _PLACEHOLDER.search(image):
-        what = f"has {placeholder[0]} in it, which no registry knows"
+        what = f"contains the placeholder {placeholder[0]}"
         name = placeholder[0].strip("<>")
         item.problems.warn(
-            item.place_of("image"), item.path_of("image"), f"{what}; give it: --set {name}=VALUE"
+            item.place_of("image"),
+            item.path_of("image"),
+            f"{what}; fill it in with --set {name}=VALUE",
         )
     return image
 
 
 def _read_ports(item: Reader) -> list[PortConfig]:
-    """Return where the container listens: routed there, or opened on its node by a hostPort."""
+    """Return the container's ports. They are routed, or published on the node for a hostPort."""
     ports = []
     for section in item.readers(
-        "ports", {"hostIP": "a port of a node answers on all its addresses"}
+        "ports", {"hostIP": "remove it; a host port is open on all addresses of the node"}
     ):
         port = PortConfig(
             name=section.text("name"),
@@ -163,7 +162,7 @@ def _read_ports(item: Reader) -> list[PortConfig]:
             mode=PUBLISH_MODE_ROUTED,
         )
         if not section.has("containerPort"):
-            section.fault("containerPort", "is missing", "where the container listens", "write it")
+            section.fault("containerPort", "is missing", "a port number", "add it")
         if host_port := section.integer("hostPort"):
             port.mode, port.published = PUBLISH_MODE_HOST, host_port
         ports.append(port)

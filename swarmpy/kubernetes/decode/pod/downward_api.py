@@ -1,4 +1,4 @@
-"""What a pod may ask about itself, as variables (`fieldRef`) or as files (`downwardAPI`)."""
+"""The downward API: pod fields exposed as variables (`fieldRef`) or files (`downwardAPI`)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.manifest.reader import Reader
 
 INDEX = "$(JOB_COMPLETION_INDEX)"
-"""Which of a job's completions a pod is, for a variable. Files ask for the variable itself."""
+"""A job pod's completion index in a variable. Files use a template that reads the variable."""
 INDEX_IN_FILES = '{{env "JOB_COMPLETION_INDEX"}}'
 ESCAPED_BRACES = '{{"{{"}}'
 FIELDS = {
@@ -26,21 +26,21 @@ FIELDS = {
     "status.podIP": "{{.Task.Address}}",
     "status.podIPs": "{{.Task.Address}}",
 }
-"""Path of a field -> the template that the pod's node fills in."""
+"""Field path -> the template that the pod's node expands."""
 
 
 def literal(text: str) -> str:
-    """Return a text that whoever fills in templates leaves as it is."""
+    """Escape text so that template expansion leaves it unchanged."""
     return text.replace("{{", ESCAPED_BRACES)
 
 
 def from_literal(text: str) -> str:
-    """Return the text that was passed to `literal`."""
+    """Reverse `escape_template`."""
     return text.replace(ESCAPED_BRACES, "{{")
 
 
 def read_field(section: Reader, scope: PodScope) -> str:
-    """Return the value, or the template, that a reference to a field means."""
+    """Return the value or template for a field reference."""
     section.text("apiVersion")
     path = section.text("fieldPath")
     section.done()
@@ -49,8 +49,8 @@ def read_field(section: Reader, scope: PodScope) -> str:
     if path == "spec.serviceAccountName":
         return "default"
     if path == "metadata.labels['apps.kubernetes.io/pod-index']":
-        remedy = "take the number at the end of metadata.name"
-        section.fault("fieldPath", "is not told", remedy=remedy)
+        remedy = "use the number at the end of metadata.name"
+        section.fault("fieldPath", "is not supported", remedy=remedy)
     if path in FIELDS:
         return FIELDS[path]
     for prefix, texts in (("labels", scope.labels), ("annotations", scope.annotations)):

@@ -1,4 +1,7 @@
-"""ConfigMaps and Secrets as files of a pod. They change in place, as in Kubernetes."""
+"""Decodes volumes that project files: configMap, secret, downwardAPI and projected.
+
+Files from ConfigMaps and Secrets are updated in place, as in Kubernetes.
+"""
 
 from __future__ import annotations
 
@@ -21,32 +24,32 @@ MODE = "permissions such as 0440, or 288"
 
 
 def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Show]:
-    """Return what reads a volume of one ConfigMap or Secret, whose name is under `key`."""
+    """Return the decoder for a configMap or secret volume, whose object is named under `key`."""
 
     def read(_name: str, section: Reader, scope: PodScope) -> Show:
         files = _files(section, scope, key)
 
-        def show(container: ContainerSpec, mount: VolumeMount) -> None:
+        def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
             _show(getattr(container, field), files, mount)
 
-        return show
+        return add_mount
 
     return read
 
 
 def downward_volume(name: str, section: Reader, scope: PodScope) -> Show:
-    """Read a volume that tells the pod of itself: each node fills the files in."""
+    """Read a downwardAPI volume. The pod's node expands the templates in its files."""
     mode = section.scalar("defaultMode", MODE, permissions, 0)
     files = _told(f"{scope.owner}-{name}", section, scope, mode)
 
-    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+    def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         _show(container.configs, files, mount)
 
-    return show
+    return add_mount
 
 
 def _told(name: str, section: Reader, scope: PodScope, mode: int) -> list[FileReference]:
-    """Return the files that tell a pod of itself, which are entries of a config of this name."""
+    """Return the downward API files, and add the config called `name` that holds them."""
     spec = ConfigSpec(name=name, template=True)
     files = []
     for item in section.readers("items"):
@@ -59,9 +62,7 @@ def _told(name: str, section: Reader, scope: PodScope, mode: int) -> list[FileRe
         elif amount is not None:
             scope.later.append(partial(_fill, spec, key, read_amount(amount)))
         else:
-            item.fault(
-                "fieldRef", "is missing", "what the file tells: fieldRef, or resourceFieldRef"
-            )
+            item.fault("fieldRef", "is missing", "fieldRef or resourceFieldRef")
         file_mode = item.scalar("mode", MODE, permissions, mode)
         files.append(FileReference(name=name, key=key, target=path, mode=file_mode))
     scope.configs.append(spec)
@@ -91,20 +92,20 @@ def projected_volume(name: str, section: Reader, scope: PodScope) -> Show:
         scope.context.ignore(
             source,
             {
-                "serviceAccountToken": "pods are given no token",
-                "clusterTrustBundle": "there is none",
+                "serviceAccountToken": "pods get no service account token",
+                "clusterTrustBundle": "trust bundles are not supported",
             },
         )
 
-    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+    def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         for field, files in found:
             _show(getattr(container, field), files, mount)
 
-    return show
+    return add_mount
 
 
 def permissions(text: str) -> int | None:
-    """Return permission bits: in octal with a 0 before them, as YAML 1.1 has it, else a number."""
+    """Parse permission bits: octal with a leading 0, as in YAML 1.1, otherwise decimal."""
     digits = text.removeprefix("0o")
     base = 8 if text.startswith("0") else 10
     try:
@@ -115,7 +116,7 @@ def permissions(text: str) -> int | None:
 
 
 def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[FileReference]:
-    """Return what is shown; targets are below the place where the volume is mounted."""
+    """Return the projected files. Their targets are relative to the mount path."""
     whole = read_reference(section, scope.namespace, key)
     whole.mode = section.scalar("defaultMode", MODE, permissions, mode)
     whole.on_change = FILE_CHANGE_LIVE
@@ -133,7 +134,7 @@ def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[Fi
 def _show(
     shown: MutableSequence[FileReference], files: Sequence[FileReference], mount: VolumeMount
 ) -> None:
-    """Add the files at the mount's path; with a sub-path, the file or directory that it names."""
+    """Add the files under the mount path. With a subPath, add only that file or directory."""
     for file in files:
         one = FileReference()
         one.CopyFrom(file)
@@ -142,7 +143,7 @@ def _show(
         elif file.target in {"", mount.sub_path}:
             one.key = file.key or mount.sub_path
             one.target = mount.path
-            one.ClearField("on_change")  # such a file stays as it is, in Kubernetes, too
+            one.ClearField("on_change")  # subPath mounts are not updated, as in Kubernetes
         elif file.target.startswith(f"{mount.sub_path}/"):
             one.target = mount.path + file.target.removeprefix(mount.sub_path)
         else:

@@ -1,6 +1,6 @@
-"""Which nodes a pod may go to, and which it had better: selectors, affinities, tolerations.
+"""Decodes pod scheduling: selectors, affinities, tolerations, topology spread and priority.
 
-How important pods are: a number, or the name of a PriorityClass of the same manifests.
+A priority is a number, or the name of a PriorityClass in the same manifests.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from swarmpy.pb.types_pb2 import (
 
 POLICIES = {"PreemptLowerPriority": False, "Never": True}
 OF_ALL = ""
-"""What the class of pods is called that name none."""
+"""The key of the class that applies to pods without a priorityClassName."""
 BUILT_IN = dict.fromkeys(
     ("system-cluster-critical", "system-node-critical"), PriorityClass(PRIORITY_MAX)
 )
@@ -40,7 +40,7 @@ BUILT_IN = dict.fromkeys(
 def read_priority_class(
     item: Reader, metadata: Metadata, context: Context, _asked: Asked
 ) -> list[ObjectName]:
-    """Read a PriorityClass: it is nothing by itself, and a number to pods that name it."""
+    """Read a PriorityClass. It is not stored; it only sets the priority of pods that name it."""
     item.text("description")
     found = PriorityClass(
         item.integer("value", least=-PRIORITY_MAX),
@@ -53,15 +53,15 @@ def read_priority_class(
 
 
 def read_priority(pod: Reader, task: TaskSpec, context: Context) -> None:
-    """Fill in who comes first, and whether others have to go for it."""
+    """Read the pod's priority and preemption policy."""
     name = pod.text("priorityClassName")
     classes = {OF_ALL: PriorityClass(), **BUILT_IN, **context.priorities}
     if name not in classes:
-        why = "no PriorityClass of these manifests is called so; write its number under priority"
+        why = "these manifests define no such PriorityClass; set priority instead"
         context.ignore(pod, {"priorityClassName": why})
     found = classes.get(name, PriorityClass())
     number = pod.integer("priority", found.value, least=-PRIORITY_MAX)
-    task.priority = min(number, PRIORITY_MAX)  # the built-in ones have more where they come from
+    task.priority = min(number, PRIORITY_MAX)  # Kubernetes' built-in classes exceed the maximum
     task.never_preempts = pod.choice("preemptionPolicy", POLICIES, found.never_preempts)
 
 
@@ -74,7 +74,7 @@ KEYS = {
     "metadata.name": HOSTNAME,
 }
 ALTERNATIVES_MAX = 64
-"""Constraints that the terms of one pod may come to."""
+"""The maximum number of constraints that one pod's node selector terms may expand to."""
 MANAGERS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 OPERATORS = {
     "In": "in",
@@ -95,12 +95,12 @@ OF_TERMS = ("namespaceSelector", "matchLabelKeys", "mismatchLabelKeys")
 SPREAD_ANYWAY = {"DoNotSchedule": False, "ScheduleAnyway": True}
 SPREAD_IGNORED = dict.fromkeys(
     ("matchLabelKeys", "minDomains", "nodeAffinityPolicy", "nodeTaintsPolicy"),
-    "the service's own tasks are kept even over the nodes that suit them",
+    "a workload's own pods are spread over its eligible nodes",
 )
 
 
 def read_placement(pod: Reader, placement: Placement, scope: PodScope) -> None:
-    """Fill in what the pod says of nodes and of its neighbours."""
+    """Read the pod's node constraints, tolerations, affinities and topology spread."""
     selector = pod.section("nodeSelector")
     if selector is not None:
         pairs = selector.texts_by_key()
@@ -117,7 +117,7 @@ def read_placement(pod: Reader, placement: Placement, scope: PodScope) -> None:
         affinity.done()
     for item in pod.readers("topologySpreadConstraints"):
         scope.context.ignore(item, SPREAD_IGNORED)
-        item.value("labelSelector")  # its own pods: a service keeps no others even
+        item.value("labelSelector")  # ignored: only the workload's own pods are spread
         placement.topology_spread.add(
             topology_key=key_of(item.text("topologyKey")),
             max_skew=item.integer("maxSkew", 1, least=1),
@@ -126,7 +126,7 @@ def read_placement(pod: Reader, placement: Placement, scope: PodScope) -> None:
 
 
 def key_of(label: str) -> str:
-    """Return what the swarm calls a label of a Kubernetes node."""
+    """Return the swarm's constraint key for a Kubernetes node label."""
     return KEYS.get(label, NODE_LABEL + label)
 
 
@@ -145,7 +145,7 @@ def _read_node_affinity(affinity: Reader, placement: Placement) -> None:
         terms = [list(_constraints(term)) for term in required.readers("nodeSelectorTerms")]
         if prod(map(len, terms)) > ALTERNATIVES_MAX:
             what = "has too many terms with several expressions"
-            required.fault("nodeSelectorTerms", what, remedy="label the nodes alike")
+            required.fault("nodeSelectorTerms", what, remedy="give the nodes a common label")
         else:
             # (a and b) or c  =  (a or c) and (b or c)
             placement.constraints.extend(map(OR.join, product(*terms)))
@@ -179,9 +179,7 @@ def _neighbours(affinity: Reader, key: str, scope: PodScope) -> Iterator[TaskAff
         terms = list(_neighbour(item, scope))
         if len(terms) > 1 and key == "podAffinity":
             expected = "labels with one value each"
-            item.fault(
-                "labelSelector", "is of several kinds of pods, any of which will do", expected
-            )
+            item.fault("labelSelector", "matches several alternative sets of pods", expected)
         yield from terms
     for item in section.readers("preferredDuringSchedulingIgnoredDuringExecution"):
         weight = item.integer("weight", 1, least=1)
@@ -197,20 +195,23 @@ def _neighbours(affinity: Reader, key: str, scope: PodScope) -> Iterator[TaskAff
 def _neighbour(
     term: Reader, scope: PodScope, *, is_preferred: bool = False
 ) -> Iterator[TaskAffinity]:
-    """Yield whom a term is about: the service itself, where its own pods are meant. Of labels with
-    several values, each is one to keep near to, or away from.
+    """Yield the affinities of one term, one per combination of label values.
+
+    A term that matches the workload's own pods refers to its service instead of to labels.
     """
-    scope.context.ignore(term, dict.fromkeys(OF_TERMS, "its labels tell whom it is about"))
+    scope.context.ignore(term, dict.fromkeys(OF_TERMS, "only labelSelector selects pods"))
     term.value("namespaces")
     key = key_of(term.text("topologyKey"))
     selector = read_selector(term, "labelSelector")
     unequal = [one for one in selector.requirements if one.operator != LABEL_OPERATOR_IN]
     if unequal and is_preferred:
-        scope.context.ignore(term, {"labelSelector": "it asks for more than labels with values"})
+        scope.context.ignore(
+            term, {"labelSelector": "only matchLabels and the In operator are supported"}
+        )
         return
     if unequal:
-        what = f"asks for more of {unequal[0].key} than what it is"
-        term.fault("labelSelector", what, "labels with values")
+        what = f"uses an unsupported operator for {unequal[0].key}"
+        term.fault("labelSelector", what, "matchLabels or the In operator")
     names = [one.key for one in selector.requirements]
     for values in product(*(one.values for one in selector.requirements)):
         labels = {**selector.labels, **dict(zip(names, values, strict=True))}

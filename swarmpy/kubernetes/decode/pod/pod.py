@@ -1,4 +1,4 @@
-"""A pod's spec, as it stands in a Pod and in the template of every workload."""
+"""Decodes a PodSpec, from a Pod or from the template of a workload."""
 
 from __future__ import annotations
 
@@ -26,37 +26,37 @@ RESTARTS = {
 }
 GRACE_S = 30
 NETWORKS_ANNOTATION = "swarmpy.io/networks"
-"""Names of more networks that the pod is on, with commas between them."""
+"""A comma-separated list of additional networks for the pod."""
 IGNORED = {
-    "activeDeadlineSeconds": "write it in a Job's own spec",
-    "automountServiceAccountToken": "pods are given no token",
-    "dnsPolicy": "names are answered by the pod's node",
-    "enableServiceLinks": "services are found by their names",
-    "evictionResponders": "a pod that has to go ends within its grace period",
-    "hostUsers": "the engine decides",
-    "imagePullSecrets": "nodes log in by `swarmpy registry login`",
-    "os": "containers are Linux's",
-    "overhead": "there is none",
+    "activeDeadlineSeconds": "set it in the Job's spec instead",
+    "automountServiceAccountToken": "pods get no service account token",
+    "dnsPolicy": "the pod's node resolves DNS names",
+    "enableServiceLinks": "services are discovered through DNS",
+    "evictionResponders": "an evicted pod stops within its grace period",
+    "hostUsers": "the container engine controls user namespaces",
+    "imagePullSecrets": "set registry credentials with `swarmpy registry login`",
+    "os": "only Linux containers are supported",
+    "overhead": "pod overhead is not counted",
     "readinessGates": "a pod is ready when its containers are",
-    "resourceClaims": "no node has claims of devices",
-    "resources": "say it of each container",
-    "runtimeClassName": "the engine's own runtime runs it",
-    "schedulerName": "there is one scheduler",
-    "schedulingGates": "pods are placed at once",
-    "schedulingGroup": "each pod is placed by itself",
-    "serviceAccount": "pods are given no token",
-    "serviceAccountName": "pods are given no token",
-    "shareProcessNamespace": "each container has its own processes",
-    "setHostnameAsFQDN": "a hostname is short",
-    "subdomain": "a pod is found below its Service's name",
+    "resourceClaims": "resource claims are not supported",
+    "resources": "set resources on each container",
+    "runtimeClassName": "all pods use the container engine's default runtime",
+    "schedulerName": "there is only one scheduler",
+    "schedulingGates": "pods are scheduled immediately",
+    "schedulingGroup": "pods are scheduled individually",
+    "serviceAccount": "pods get no service account token",
+    "serviceAccountName": "pods get no service account token",
+    "shareProcessNamespace": "each container has its own process namespace",
+    "setHostnameAsFQDN": "the hostname is always the short name",
+    "subdomain": "a pod's DNS name is below its Service's name",
 }
-REFUSED = {"ephemeralContainers": "run one beside it: swarmpy task exec"}
+REFUSED = {"ephemeralContainers": "use swarmpy task exec instead"}
 
 
 def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
-    """Fill in the tasks of a service, and where they listen.
+    """Read a pod spec into the task spec and ports of a service.
 
-    An init container that is always restarted is one that runs beside the others.
+    An init container with `restartPolicy: Always` is a sidecar and runs with the main containers.
     """
     pod = template.section("spec")
     if pod is None:
@@ -95,7 +95,7 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
 
 
 def _read_host(pod: Reader, task: TaskSpec) -> None:
-    """Fill in what the pod is called, and what it calls others."""
+    """Read the pod's hostname, DNS settings and host aliases."""
     dns = pod.section("dnsConfig")
     if dns is not None:
         _read_dns(dns, task.containers[0].dns)

@@ -1,4 +1,4 @@
-"""Probes and hooks of a container."""
+"""Decodes the probes and lifecycle hooks of a container."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction
 
 Ports: TypeAlias = Mapping[str, int]
-"""What a container calls its ports -> their numbers."""
+"""Port name -> port number, within one container."""
 SCHEMES = {"HTTP": False, "HTTPS": True}
 
 
 def read_probes(item: Reader, container: ContainerSpec, named: Ports) -> None:
-    """Fill in the three probes."""
+    """Read the startup, readiness and liveness probes."""
     for key, target in (
         ("startupProbe", container.startup_probe),
         ("readinessProbe", container.readiness_probe),
@@ -29,7 +29,7 @@ def read_probes(item: Reader, container: ContainerSpec, named: Ports) -> None:
 
 
 def read_hooks(item: Reader, container: ContainerSpec, named: Ports, context: Context) -> None:
-    """Fill in what `lifecycle` says."""
+    """Read the `lifecycle` hooks."""
     lifecycle = item.section("lifecycle")
     if lifecycle is None:
         return
@@ -37,16 +37,16 @@ def read_hooks(item: Reader, container: ContainerSpec, named: Ports, context: Co
         section = lifecycle.section(key)
         if section is not None:
             target.CopyFrom(_hook(section, named))
-    context.ignore(lifecycle, {"stopSignal": "the image's own is sent"})
+    context.ignore(lifecycle, {"stopSignal": "the image's stop signal is used"})
     lifecycle.done()
 
 
 def port_of(item: Reader, key: str, named: Ports) -> int:
-    """Return the port that is given by its number, or by its name in this container."""
+    """Return a port given as a number or as the name of one of the container's ports."""
     number, name = read_port(item, key)
     if number or name in named:
         return number or named[name]
-    expected = "a port's number" + (f", or one of {', '.join(named)}" if named else "")
+    expected = "a port number" + (f", or one of {', '.join(named)}" if named else "")
     item.fault(key, f"found {name!r}" if name else "is missing", expected)
     return 1
 
@@ -70,7 +70,7 @@ def _probe(section: Reader, named: Ports) -> Probe:
         case "grpc":
             probe.grpc.CopyFrom(_grpc(section))
         case _:
-            pass  # recorded already
+            pass  # `_one_of` has reported the error
     section.done()
     return probe
 
@@ -87,15 +87,15 @@ def _hook(section: Reader, named: Ports) -> Hook:
             seconds = sleep.integer("seconds") if sleep else 0
             hook.exec.CopyFrom(ExecAction(command=["sleep", str(seconds)]))
         case _:
-            pass  # recorded already
-    section.done({"tcpSocket": "it never did anything; use exec or httpGet"})
+            pass  # `_one_of` has reported the error
+    section.done({"tcpSocket": "it has no effect in Kubernetes either; use exec or httpGet"})
     return hook
 
 
 def _one_of(section: Reader, *actions: str) -> str:
     given = [key for key in actions if section.has(key)]
     if len(given) != 1:
-        what = f"has {' and '.join(given)}" if given else "says not what to do"
+        what = f"has {' and '.join(given)}" if given else "has no action"
         section.problems.add(section.place, section.path, what, f"one of {', '.join(actions)}")
     return given[0] if given else ""
 
@@ -130,7 +130,7 @@ def _tcp(section: Reader, named: Ports) -> TcpAction:
     if inner is None:
         return TcpAction()
     action = TcpAction(port=port_of(inner, "port", named))
-    inner.done({"host": "the pod itself is asked"})
+    inner.done({"host": "remove it; the probe connects to the pod"})
     return action
 
 

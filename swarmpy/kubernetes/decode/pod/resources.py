@@ -1,7 +1,4 @@
-"""What containers of a pod may ask of each other's requests and limits (`resourceFieldRef`).
-
-What a container reserves of its node, and what bounds it.
-"""
+"""Decodes a container's resource requests and limits, and `resourceFieldRef` references to them."""
 
 from __future__ import annotations
 
@@ -16,12 +13,12 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import Resources
 
-AMOUNT = "an amount such as 500m, 0.5 or 128Mi"
-IGNORED = {"claims": "no node has claims of devices"}
+AMOUNT = "a quantity such as 500m, 0.5 or 128Mi"
+IGNORED = {"claims": "resource claims are not supported"}
 
 
 def read_resources(item: Reader, container: ContainerSpec, context: Context) -> None:
-    """Fill in reservations and limits. What is limited and not requested is reserved whole."""
+    """Read reservations and limits. A request defaults to the limit."""
     section = item.section("resources")
     if section is None:
         return
@@ -49,24 +46,24 @@ def _read(amounts: Reader, container: ContainerSpec, context: Context) -> Resour
     for name in amounts.names():
         domain, _, kind = name.partition("/")
         if name.startswith("hugepages-"):
-            context.ignore(amounts, {name: "no node counts huge pages"})
+            context.ignore(amounts, {name: "nodes do not track huge pages"})
         elif kind == "gpu":
             _ask_for_gpus(amounts, name, domain.partition(".")[0], container)
         elif kind:
-            context.ignore(amounts, {name: "no node counts it"})
+            context.ignore(amounts, {name: "nodes do not track this resource"})
     amounts.done()
     return found
 
 
 def _ask_for_gpus(amounts: Reader, name: str, driver: str, container: ContainerSpec) -> None:
-    """A container may say the same under limits and requests: it is meant once."""
+    """Add the GPU request once, even if it appears under both limits and requests."""
     count = amounts.integer(name)
     if count and not container.device_requests:
         container.device_requests.add(driver=driver, count=count, capabilities=["gpu"])
 
 
 Tell: TypeAlias = Callable[[Mapping[str, ContainerSpec]], str]
-"""Returns an amount, given the pod's containers by name."""
+"""Computes an amount from the pod's containers, which are keyed by name."""
 AMOUNTS: dict[str, Callable[[Resources], Decimal]] = {
     "cpu": lambda resources: Decimal(resources.nano_cpus) / 10**9,
     "memory": lambda resources: Decimal(resources.memory_bytes),
@@ -79,8 +76,10 @@ GROUPS: dict[str, Callable[[ContainerSpec], Resources]] = {
 
 
 def read_amount(section: Reader, own: str = "") -> Tell:
-    """Return what tells the amount, in units of `divisor`, once all containers are read. `own` is
-    the one that is meant where none is named.
+    """Read a resourceFieldRef and return a function to call once all containers are decoded.
+
+    The function returns the amount in units of `divisor`. `default_container` applies if the
+    reference names no container.
     """
     group, _, name = section.text("resource").partition(".")
     divisor = section.scalar("divisor", AMOUNT, quantity, Decimal(1)) or Decimal(1)
@@ -91,15 +90,15 @@ def read_amount(section: Reader, own: str = "") -> Tell:
         section.fault("resource", f"found {section.text('resource')!r}", expected)
         return lambda _: ""
 
-    def tell(containers: Mapping[str, ContainerSpec]) -> str:
+    def resolve(containers: Mapping[str, ContainerSpec]) -> str:
         if whose not in containers:
             section.fault("containerName", f"found {whose!r}", f"one of {', '.join(containers)}")
             return ""
         amount = AMOUNTS[name](GROUPS[group](containers[whose]))
         if not amount and group == "limits" and name != "ephemeral-storage":
-            # A cluster tells what the whole node has, which is not known here.
+            # Kubernetes falls back to the node's capacity, which is unknown here.
             what = f"container {whose!r} has no such limit"
-            section.fault("resource", what, remedy=f"write its resources.limits.{name}")
+            section.fault("resource", what, remedy=f"set its resources.limits.{name}")
         return str(ceil(amount / divisor))
 
-    return tell
+    return resolve

@@ -1,9 +1,4 @@
-"""What the parts of one pod's manifest know of the rest of it.
-
-How an object names a ConfigMap or a Secret of its namespace.
-
-A port that is given by its number, or by what somebody calls it.
-"""
+"""State and helpers shared by the decoders of one pod: its scope, names, references and ports."""
 
 from __future__ import annotations
 
@@ -18,19 +13,19 @@ from swarmpy.pb.types_pb2 import FileReference
 
 
 def read_port(item: Reader, key: str) -> tuple[int, str]:
-    """Return (number, "") or (0, name); (0, "") when nothing is said."""
+    """Return (number, "") or (0, name), or (0, "") if the key is absent."""
     text = item.text(key)
     number = as_integer(text)
     if number is None:
         return 0, text
     if not 1 <= number <= 65535:
-        item.fault(key, f"found {text}", "a port from 1 to 65535, or the name of one")
+        item.fault(key, f"found {text}", "a port from 1 to 65535, or a port name")
         return 1, ""
     return number, ""
 
 
 def stored(namespace: str, name: str) -> str:
-    """Return what an object of a namespace is called in the swarm."""
+    """Return the swarm name of a namespaced object."""
     return f"{namespace}_{name}"
 
 
@@ -38,7 +33,7 @@ def read_reference(item: Reader, namespace: str, key: str = "name") -> FileRefer
     """Return the config or secret that `item` names under `key`."""
     name = item.text(key)
     if not name:
-        item.fault(key, "is missing", "the name of a ConfigMap or Secret", "write it")
+        item.fault(key, "is missing", "the name of a ConfigMap or Secret", "add it")
     return FileReference(name=stored(namespace, name))
 
 
@@ -46,15 +41,15 @@ def read_reference(item: Reader, namespace: str, key: str = "name") -> FileRefer
 class PodScope:
     context: Context
     owner: str
-    """What the object that the pod is of is called in the swarm."""
+    """The swarm name of the object that the pod belongs to."""
     namespace: str
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     claims: Mapping[str, str] = field(default_factory=dict)
-    """volumeClaimTemplates of a StatefulSet -> what they are called in the swarm."""
+    """A StatefulSet's volumeClaimTemplates: claim name -> swarm volume name."""
     volumes: list[VolumeSpec] = field(default_factory=list)
-    """That the pod itself declares."""
+    """Volumes that the pod itself declares."""
     configs: list[ConfigSpec] = field(default_factory=list)
-    """Likewise: what it is told of itself as files."""
+    """Configs that hold the pod's downward API files."""
     later: list[Callable[[Mapping[str, ContainerSpec]], None]] = field(default_factory=list)
-    """What is asked of containers by name, answered when all are read."""
+    """Callbacks that resolve references to containers after all of them are decoded."""

@@ -1,4 +1,4 @@
-"""Whose rights a container runs with, and what it shares with its node."""
+"""Decodes the security context of a container, and the host namespaces that it shares."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions
 
 IGNORED = {
     "fsGroupChangePolicy": "volumes keep their owner",
-    "procMount": "the engine's own way holds",
+    "procMount": "the container engine's default applies",
     "seLinuxChangePolicy": "files keep their labels",
-    "supplementalGroupsPolicy": "a container has the groups of its image, too",
-    "windowsOptions": "containers are Linux's",
+    "supplementalGroupsPolicy": "a container also has the groups from its image",
+    "windowsOptions": "only Linux containers are supported",
 }
 PROFILES = {name: name for name in ("RuntimeDefault", "Unconfined", "Localhost")}
 
 
 def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: Context) -> None:
-    """Fill in user and rights: what a container says comes before what its pod does."""
+    """Read the user and privileges. Container settings override pod settings."""
     host = HostOptions(
         pid="host" if pod.boolean("hostPID") else "",
         ipc="host" if pod.boolean("hostIPC") else "",
@@ -34,7 +34,7 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
         non_root = section.boolean("runAsNonRoot", default=non_root)
         if section.boolean("runAsNonRoot") and user == "0":
             section.fault(
-                "runAsNonRoot", "is given, and the user is 0", remedy="remove one of them"
+                "runAsNonRoot", "conflicts with runAsUser: 0", remedy="remove one of them"
             )
         options |= _options(section, context)
         if holder is pod:
@@ -54,7 +54,7 @@ def read_security(pod: Reader, item: Reader, container: ContainerSpec, context: 
 
 
 def _read_groups(section: Reader, host: HostOptions) -> None:
-    """Fill in what only a pod says. Its volumes keep their owner: processes join the group."""
+    """Read the pod-level settings. fsGroup is added to the process; volumes keep their owner."""
     host.groups.extend(section.texts("supplementalGroups"))
     if section.has("fsGroup"):
         host.groups.append(section.text("fsGroup"))
@@ -67,7 +67,7 @@ def _read_rights(section: Reader, container: ContainerSpec, host: HostOptions) -
     host.privileged = section.boolean("privileged")
     if host.privileged:
         place, path = section.place_of("privileged"), section.path_of("privileged")
-        section.problems.warn(place, path, "it may do to its node whatever root may")
+        section.problems.warn(place, path, "the container has full root access to its node")
     capabilities = section.section("capabilities")
     if capabilities is not None:
         container.cap_add.extend(name.upper() for name in capabilities.texts("add"))
@@ -76,7 +76,7 @@ def _read_rights(section: Reader, container: ContainerSpec, host: HostOptions) -
 
 
 def _options(section: Reader, context: Context) -> dict[str, str]:
-    """Return what the engine is told of the container's confinement: option -> value."""
+    """Return the container engine's security options: option -> value."""
     found = {}
     if not section.boolean("allowPrivilegeEscalation", default=True):
         found["no-new-privileges"] = ""
@@ -90,7 +90,9 @@ def _options(section: Reader, context: Context) -> dict[str, str]:
         elif kind == "Localhost" and option == "apparmor":
             found[option] = profile.text("localhostProfile")
         else:
-            context.ignore(profile, {"localhostProfile": "the engine's own profile holds"})
+            context.ignore(
+                profile, {"localhostProfile": "the container engine's default profile applies"}
+            )
         profile.done()
     labels = section.section("seLinuxOptions")
     if labels is not None:

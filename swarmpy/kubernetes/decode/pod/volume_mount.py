@@ -1,4 +1,4 @@
-"""Where a container mounts a volume."""
+"""Decodes the `volumeMounts` of a container."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarmpy.kubernetes.decode.context import Context
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
-IGNORED = {"recursiveReadOnly": "the engine decides"}
+IGNORED = {"recursiveReadOnly": "the container engine's default applies"}
 PROPAGATIONS = {"None": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 
 
@@ -24,11 +24,11 @@ class VolumeMount:
 
     @property
     def key(self) -> str:
-        """Which says what part of the volume is mounted."""
+        """The field that sets the sub-path."""
         return "subPathExpr" if self.item.has("subPathExpr") else "subPath"
 
     def fault(self, what: str, remedy: str) -> None:
-        """Record what is wrong with mounting this part of the volume."""
+        """Record an error about the sub-path."""
         self.item.fault(self.key, what, remedy=remedy)
 
     def warn(self, message: str) -> None:
@@ -42,7 +42,7 @@ def read_mounts(
     volumes: Mapping[str, Callable[[ContainerSpec, VolumeMount], None]],
     context: Context,
 ) -> None:
-    """Let a container have what its volumeMounts name."""
+    """Add each of the container's volume mounts to its spec."""
     for path, value in item.items("volumeMounts"):
         mount = Reader(value, path, item.problems)
         name, target = mount.text("name"), mount.text("mountPath")
@@ -65,10 +65,12 @@ def read_mounts(
 
 
 def _sub_path(mount: Reader, container: ContainerSpec) -> str:
-    """Return the part that is mounted; what it has of the pod itself is left to the pod's node."""
+    """Return the sub-path. References to pod fields remain templates for the node to expand."""
     found = expand(mount.text("subPathExpr"), container.environment)
     if "$(" in found:
         mount.fault(
-            "subPathExpr", f"found {found!r}", "variables that env gives a value or a field"
+            "subPathExpr",
+            f"found {found!r}",
+            "only variables that env sets to a value or a fieldRef",
         )
     return mount.text("subPath") or found

@@ -1,4 +1,4 @@
-"""The volumes of a pod, and what a container that mounts one of them is shown."""
+"""Decodes the `volumes` of a pod into functions that mount them in a container."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ContainerSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
 
 Show: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
-"""Lets a container have a volume where it mounts it."""
+"""Adds a volume mount to a container's spec."""
 OF_OTHERS = (
     *("awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flocker"),
     *("gcePersistentDisk", "glusterfs", "iscsi", "photonPersistentDisk", "portworxVolume"),
     *("quobyte", "rbd", "scaleIO", "storageos", "vsphereVolume"),
 )
-"""Disks that no node can attach: a volume of the swarm takes their place."""
+"""Disk types that nodes cannot attach. A swarm volume is used instead."""
 REFUSED = {
     "csi": "use a persistentVolumeClaim, nfs or hostPath",
     "flexVolume": "use a persistentVolumeClaim, nfs or hostPath",
-    "gitRepo": "let an init container clone it into an emptyDir",
-    "image": "let an init container copy it into an emptyDir",
+    "gitRepo": "clone it into an emptyDir with an init container",
+    "image": "copy it into an emptyDir with an init container",
 }
 _NO_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
 
@@ -39,7 +39,7 @@ def read_volumes(pod: Reader, scope: PodScope) -> Mapping[str, Show]:
     for volume in pod.readers("volumes", REFUSED):
         name = volume.text("name")
         if not name:
-            volume.fault("name", "is missing", "a name for volumeMounts", "write it")
+            volume.fault("name", "is missing", "a name for volumeMounts", "add it")
         found[name] = _read(name, volume, scope)
     return found
 
@@ -54,9 +54,7 @@ def _read(name: str, volume: Reader, scope: PodScope) -> Show:
     for key in OF_OTHERS:
         if volume.has(key):
             place, path = volume.place_of(key), volume.path_of(key)
-            what = (
-                "cannot be attached: it is a new volume on the node where its first pod is placed"
-            )
+            what = "cannot be attached; a new volume on the first pod's node is used instead"
             volume.problems.warn(place, path, what)
             spec = VolumeSpec(name=f"{scope.owner}-{name}", scope=VOLUME_SCOPE_PINNED)
             scope.volumes.append(spec)
@@ -71,14 +69,14 @@ def _read_empty(name: str, section: Reader, _scope: PodScope) -> Show:
 
 
 def _empty(name: str, *, in_memory: bool, size_bytes: int) -> Show:
-    """Each part that is asked for is a volume of its own."""
+    """Return the mounter for an emptyDir. Each subPath becomes a separate volume."""
     parts: set[str] = set()
 
-    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+    def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         parts.add(mount.sub_path)
         if mount.sub_path and "" in parts:
-            what = "what containers write here is not seen where all of the volume is mounted"
-            mount.warn(f"{what}, nor the reverse; mount all of it in each")
+            what = "this subPath does not share files with mounts of the whole volume"
+            mount.warn(f"{what}; mount the whole volume in every container")
         source = _NO_NAME.sub("-", f"{name}-{mount.sub_path}").strip("-")
         container.mounts.append(
             Mount(
@@ -91,14 +89,14 @@ def _empty(name: str, *, in_memory: bool, size_bytes: int) -> Show:
             )
         )
 
-    return show
+    return add_mount
 
 
 def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Show:
     path = section.text("path")
     is_made = section.text("type") in {"", "DirectoryOrCreate"}
 
-    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+    def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         source = f"{path.rstrip('/')}/{mount.sub_path}" if mount.sub_path else path
         container.mounts.append(
             Mount(
@@ -111,18 +109,18 @@ def _read_host_path(_name: str, section: Reader, _scope: PodScope) -> Show:
             )
         )
 
-    return show
+    return add_mount
 
 
 def _read_claim(_name: str, section: Reader, scope: PodScope) -> Show:
     claim = section.text("claimName")
     if not claim:
-        section.fault("claimName", "is missing", "a PersistentVolumeClaim's name", "write it")
+        section.fault("claimName", "is missing", "a PersistentVolumeClaim's name", "add it")
     return _claimed(stored(scope.namespace, claim), scope, read_only=section.boolean("readOnly"))
 
 
 def _read_nfs(name: str, section: Reader, scope: PodScope) -> Show:
-    """Each node mounts it for itself."""
+    """Read an NFS volume, which each node mounts separately."""
     server, path = section.text("server"), section.text("path")
     spec = VolumeSpec(name=f"{scope.owner}-{name}", options=nfs_options(server, path))
     scope.volumes.append(spec)
@@ -130,25 +128,27 @@ def _read_nfs(name: str, section: Reader, scope: PodScope) -> Show:
 
 
 def nfs_options(server: str, path: str) -> dict[str, str]:
-    """Return what the engine's own driver needs to mount a share."""
+    """Return the options with which the engine's local driver mounts an NFS share."""
     return {"type": "nfs", "o": f"addr={server}", "device": f":{path}"}
 
 
 def _claimed(volume: str, scope: PodScope, *, read_only: bool = False) -> Show:
-    """Where a part of it is asked for, all of it is mounted. That is the same to pods that all ask
-    for one part.
+    """Return the mounter for a persistent volume.
+
+    The whole volume is mounted even if a subPath is set. This is equivalent as long as all pods use
+    the same subPath.
     """
     is_of_one_pod = volume in scope.claims.values()
 
-    def show(container: ContainerSpec, mount: VolumeMount) -> None:
+    def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
         if mount.sub_path:
             only = scope.context.parts.setdefault(volume, mount.sub_path)
             if only != mount.sub_path:
-                what = f"all of the volume is mounted, also where {only!r} is asked for"
-                mount.fault(what, "give each part a PersistentVolumeClaim of its own")
+                what = f"conflicts with subPath {only!r}, because the whole volume is mounted"
+                mount.fault(what, "use one PersistentVolumeClaim per subPath")
             elif is_template(mount.sub_path) and not is_of_one_pod:
-                what = "all of the volume is mounted, so pods would write into each other's files"
-                mount.fault(what, "give each a claim: a StatefulSet has volumeClaimTemplates")
+                what = "the whole volume is mounted, so pods would overwrite each other's files"
+                mount.fault(what, "use a StatefulSet with volumeClaimTemplates")
             scope.context.ignore(mount.item, {mount.key: "the whole volume is mounted"})
         container.mounts.append(
             Mount(
@@ -159,11 +159,11 @@ def _claimed(volume: str, scope: PodScope, *, read_only: bool = False) -> Show:
             )
         )
 
-    return show
+    return add_mount
 
 
 def _read_ephemeral(name: str, section: Reader, scope: PodScope) -> Show:
-    scope.context.ignore(section, {"volumeClaimTemplate": "it is a volume of the pod's node"})
+    scope.context.ignore(section, {"volumeClaimTemplate": "the volume is local to the pod's node"})
     return _empty(name, in_memory=False, size_bytes=0)
 
 

@@ -1,4 +1,4 @@
-# As charts print it: each default is written out, and none of them is worth a word
+# Helm chart output: every default is written out, and none may cause a warning
 apiVersion: v1
 kind: Service
 metadata: {name: shop, annotations: }

@@ -1,4 +1,4 @@
-# The Service leads to a port that the pod does not name.
+# The Service targets a port that the pod does not declare.
 apiVersion: v1
 kind: Pod
 metadata: {name: page, labels: {app: page}}

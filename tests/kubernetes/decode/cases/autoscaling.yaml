@@ -1,4 +1,4 @@
-# Autoscalers and neighbours in the forms that are less common
+# Less common forms of autoscalers and pod affinity
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: api}

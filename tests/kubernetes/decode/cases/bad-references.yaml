@@ -1,4 +1,4 @@
-# What would mean something else here
+# Fields that would behave differently in the swarm
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# What pods ask of themselves
+# Downward API variables and files
 apiVersion: batch/v1
 kind: Job
 metadata: {name: sums}
