@@ -1,6 +1,7 @@
-"""`swarmpy kubectl`: the verbs that kubectl's users know, over the same swarm.
+"""`swarmpy kubectl`: kubectl's commands, run against the swarm.
 
-With `alias kubectl='swarmpy kubectl'` what is written for kubectl runs as it stands.
+With `alias kubectl='swarmpy kubectl'`, scripts written for kubectl run unchanged. Each verb is a
+module of the same name in one of the subpackages; the modules in this package hold shared code.
 """
 
 from __future__ import annotations
@@ -14,61 +15,61 @@ from swarmpy.cli.lazy import LazyGroup
 from swarmpy.errors import SwarmPyError
 
 VERBS = {
-    "get": "List objects: pods, deployments, services, nodes, all, ...",
-    "describe": "Say all there is to know of objects, and what happened to them.",
-    "apply": "Make or change the objects of manifests.",
-    "diff": "Say what apply would change.",
-    "create": "Make the objects of manifests, which must be new.",
-    "replace": "Change the objects of manifests, which must be there.",
-    "delete": "Delete objects: by kind and name, by label, or those of manifests.",
-    "scale": "Run more or fewer pods.",
-    "run": "Run one pod of an image.",
-    "expose": "Make a Service that leads to pods.",
-    "autoscale": "Let a deployment scale itself.",
-    "patch": "Change a part of objects.",
-    "edit": "Change objects in your editor.",
-    "rollout": "Updates: status, history, undo, pause, resume, restart.",
-    "set": "Change the image, variables, resources or selector of objects.",
-    "label": "Give objects labels, or take them away.",
-    "auth": "Say what somebody may do, and who it is.",
-    "annotate": "Note something on workloads and Services.",
-    "wait": "Return when objects are gone, or are as asked.",
-    "top": "Say what pods and nodes use now.",
-    "logs": "Print what a pod's containers said.",
+    "get": "Display one or more resources.",
+    "describe": "Show details and events of resources.",
+    "apply": "Create or update resources from manifests.",
+    "diff": "Show what apply would change.",
+    "create": "Create resources from manifests or flags.",
+    "replace": "Replace existing resources from manifests.",
+    "delete": "Delete resources by name, label selector or manifest.",
+    "scale": "Set the number of replicas of a workload.",
+    "run": "Run an image in a single pod.",
+    "expose": "Create a Service for a workload or pod.",
+    "autoscale": "Create an autoscaler for a deployment.",
+    "patch": "Update fields of a resource.",
+    "edit": "Edit a resource in your editor.",
+    "rollout": "Manage rollouts: status, history, undo, pause, resume, restart.",
+    "set": "Set the image, environment, resources or selector of a resource.",
+    "label": "Add or remove labels.",
+    "auth": "Inspect permissions and the current identity.",
+    "annotate": "Add or remove annotations on workloads and Services.",
+    "wait": "Wait until resources meet a condition or are deleted.",
+    "top": "Display CPU and memory usage of pods and nodes.",
+    "logs": "Print the logs of a container.",
     "exec": "Run a command in a container.",
-    "attach": "Take part in what a container itself runs.",
-    "cp": "Copy files into a container, or out of it.",
-    "port-forward": "Let a port of this machine lead to one of a pod.",
-    "proxy": "Answer as Kubernetes' own API does, to programs on this machine.",
-    "cordon": "Let nodes keep their pods, and give them no new ones.",
-    "uncordon": "Let nodes get pods again.",
-    "drain": "Move all pods away from nodes.",
-    "taint": "Keep pods off nodes that do not tolerate it.",
-    "cluster-info": "Say where the managers answer.",
-    "config": "Say which swarm and namespace are meant.",
-    "version": "Print the versions of this program and of the managers.",
-    "explain": "List the fields of a kind, or below one of them.",
-    "api-resources": "List the kinds there are, with their short names.",
+    "attach": "Attach to a running container.",
+    "cp": "Copy files and directories to or from a container.",
+    "port-forward": "Forward local ports to a pod.",
+    "proxy": "Serve the Kubernetes API on a local port.",
+    "cordon": "Mark nodes as unschedulable.",
+    "uncordon": "Mark nodes as schedulable.",
+    "drain": "Evict all pods from nodes.",
+    "taint": "Add or remove node taints.",
+    "cluster-info": "Display the addresses of the managers.",
+    "config": "Display the current swarm and namespace.",
+    "version": "Print the client and server versions.",
+    "explain": "List the supported fields of a resource type.",
+    "api-resources": "List the supported resource types and their short names.",
 }
 BEFORE_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout")
-"""Flags with a value that may stand before the verb, too."""
+"""Flags that take a value and may also appear before the verb."""
 REASONS = {
     "NotFound": "NotFound",
     "AlreadyExists": "AlreadyExists",
     "Conflict": "Conflict",
     "PermissionDenied": "Forbidden",
 }
-"""Class of an error -> the word that scripts look for."""
+"""Error class name -> the Kubernetes status reason that scripts match on."""
 
 
 class Verbs(LazyGroup):
-    """Every failure ends with exit code 1, as kubectl's do, but for that of diff, which has 2."""
+    """The kubectl command group. As in kubectl, errors exit with code 1, or 2 for `diff`."""
 
     packages = ("swarmpy.cli.kubectl",)
     about = VERBS
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Put behind the verb what stands before it: `kubectl -n shop get pods`."""
+        """Move flags that precede the verb after it, as in `kubectl -n shop get pods`."""
         before: list[str] = []
         while args and args[0].startswith(BEFORE_FLAGS):
             length = 2 if args[0] in BEFORE_FLAGS else 1
@@ -101,8 +102,8 @@ app = typer.Typer(
 
 @app.callback()
 def top() -> None:
-    """Speak to the swarm as kubectl does to Kubernetes. A stack is a namespace.
+    """Manage the swarm with kubectl's commands. Each stack is a namespace.
 
-    alias kubectl='swarmpy kubectl' runs what is written for kubectl. Exit codes: 0 done,
-    1 anything else; exec ends with the exit code of its command.
+    With alias kubectl='swarmpy kubectl', scripts written for kubectl run unchanged. The exit code
+    is 0 on success and 1 on failure; exec returns the exit code of its command.
     """

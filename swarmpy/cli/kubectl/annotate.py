@@ -1,4 +1,4 @@
-"""`kubectl annotate`: notes on workloads and Services, for people and their programs."""
+"""`kubectl annotate`: add or remove annotations on workloads and Services."""
 
 from __future__ import annotations
 
@@ -29,11 +29,15 @@ def annotate(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Note something on objects, or take it away: annotate deploy web owner=ann old-."""
+    """Add or remove annotations on resources.
+
+    Example: annotate deploy web owner=ann old-
+    """
     marks = Marks.read(targets, "annotation", overwrite=overwrite)
     for target in read_targets(marks.names):
         if target.kind.name not in NOTED:
             raise InvalidInput(
-                f"{target.kind.plural} keep no annotations", remedy="workloads and services do"
+                f"annotations are not supported on {target.kind.plural}",
+                remedy="annotate a workload or a Service",
             )
     change_each(marks.names, Wanted(namespace, selector), marks.put, "annotated")

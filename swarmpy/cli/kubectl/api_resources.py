@@ -1,4 +1,4 @@
-"""`kubectl api-resources`: the kinds there are."""
+"""`kubectl api-resources`: list the supported resource types."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ app = verb()
 
 @app.command(cls=Verb)
 def api_resources() -> None:
-    """List the kinds there are, with their short names."""
+    """List the supported resource types and their short names."""
     rows = [
         [kind.plural, ",".join(kind.short), kind.api_version, str(kind.has_namespace), kind.name]
         for kind in sorted(KINDS, key=lambda kind: (kind.group, kind.plural))

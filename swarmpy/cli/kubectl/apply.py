@@ -1,4 +1,4 @@
-"""`kubectl apply`: manifests of Kubernetes become true; what they do not name stays."""
+"""`kubectl apply`: create or update the objects in Kubernetes manifests, and optionally prune."""
 
 from __future__ import annotations
 
@@ -22,21 +22,23 @@ app = verb()
 @dataclass(frozen=True, slots=True)
 class PruneFlags(ApplyFlags):
     prune: Annotated[
-        bool, typer.Option("--prune", help="Remove what has the labels and is not named any more.")
+        bool,
+        typer.Option("--prune", help="Delete matching resources that are not in the manifests."),
     ] = False
     selector: SelectorOption = ""
-    every: Annotated[bool, typer.Option("--all", help="With --prune: whatever its labels are.")] = (
-        False
-    )
+    every: Annotated[
+        bool, typer.Option("--all", help="With --prune, match resources with any labels.")
+    ] = False
 
 
 @app.command(cls=Verb)
 @with_flags
 def apply(*, flags: PruneFlags) -> None:
-    """Make what is missing of the objects in manifests of Kubernetes, and change what is there."""
+    """Create or update resources from Kubernetes manifests."""
     if flags.prune is not bool(flags.selector or flags.every):
         raise InvalidInput(
-            "--prune goes with labels, and they with it", remedy="-l app=web, or --all"
+            "--prune requires -l or --all, and they require --prune",
+            remedy="use --prune -l app=web, or --prune --all",
         )
     applied = ask(flags, APPLY_MODE_ANY)
     if flags.prune:

@@ -1,4 +1,4 @@
-"""`kubectl attach`: a part in what a container itself runs, its input and its output."""
+"""`kubectl attach`: connect to the input and output of a container's main process."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ app = verb()
 
 UNDER_WAY = frozenset({"Pending", "ContainerCreating", "PodInitializing"})
 BEGUN = frozenset({"Running", "Completed", "Error"})
-StdinOption = Annotated[bool, typer.Option("--stdin", "-i", help="Send it stdin.")]
-TtyOption = Annotated[bool, typer.Option("--tty", "-t", help="It has a terminal.")]
+StdinOption = Annotated[bool, typer.Option("--stdin", "-i", help="Pass stdin to the container.")]
+TtyOption = Annotated[bool, typer.Option("--tty", "-t", help="Treat stdin as a TTY.")]
 
 
 @app.command(cls=Verb)
@@ -35,11 +35,11 @@ def attach(
     interactive: StdinOption = False,
     tty: TtyOption = False,
     container: Annotated[
-        str, typer.Option("--container", "-c", help="This one of the pod's, not the first.")
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
     ] = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Show what a container writes, and with -i send it what you type, until it ends."""
+    """Attach to a running container until it exits. With -i, also pass stdin to it."""
     with SyncClient.connect() as client:
         found = find_pods(client, pod, Wanted(namespace))[0]
         take_part(client, found, interactive=interactive, tty=tty, container=container)
@@ -48,7 +48,7 @@ def attach(
 def take_part(
     client: SyncClient, pod: Object, *, interactive: bool, tty: bool, container: str = ""
 ) -> None:
-    """End with the exit code of the container. Of one that has ended, print what it wrote."""
+    """Attach and exit with the container's exit code. If it has already exited, print its logs."""
     uid = pod["metadata"]["uid"]
     try:
         run_inside(client, uid, (), interactive=interactive, tty=tty, container=container)
@@ -60,23 +60,29 @@ def take_part(
 
 
 def begun(client: SyncClient, name: str, namespace: str, *, timeout_s: float) -> Object:
-    """Return a new pod once its containers run, or have.
+    """Wait until the containers of a new pod have started, and return the pod.
 
     Raises:
-        Unhealthy: they cannot be made.
-        TimedOut: they are not yet.
+        Unhealthy: the containers cannot be created.
+        TimedOut: they did not start within `timeout_s`.
     """
     found: list[Object] = []
 
-    def _is(about: Object) -> bool:
-        return (about["name"], about["namespace"]) == (name, namespace)
+    def is_this_pod(metadata: Object) -> bool:
+        return (metadata["name"], metadata["namespace"]) == (name, namespace)
 
-    def is_so(picture: Picture) -> bool:
-        found[:] = [one for one in pods(Swarm(picture)) if _is(one["metadata"])]
+    def has_started(picture: Picture) -> bool:
+        found[:] = [pod for pod in pods(Swarm(picture)) if is_this_pod(pod["metadata"])]
         word = status_word(found[0]) if found else "Pending"
         return word not in UNDER_WAY and not word.startswith("Init:")
 
-    wait_until(client, find_kind("pod").tables, is_so, timeout_s=timeout_s, what="it runs")
+    wait_until(
+        client,
+        find_kind("pod").tables,
+        has_started,
+        timeout_s=timeout_s,
+        what=f"pod {name} started",
+    )
     [pod] = found
     if status_word(pod) not in BEGUN:
         why = pod["status"].get("message", "")

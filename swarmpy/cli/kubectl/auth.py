@@ -1,4 +1,4 @@
-"""`kubectl auth`: what somebody may do, and who that is."""
+"""`kubectl auth`: inspect permissions and the current identity."""
 
 from __future__ import annotations
 
@@ -15,11 +15,13 @@ from swarmpy.cli.output.table import lines, say
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.access_pb2 import AccessQuestion
 
-app = noun("Say what somebody may do, and who it is.")
+app = noun("Inspect permissions and the current identity.")
 AsOption = Annotated[
     str,
     typer.Option(
-        "--as", metavar="USER", help="system:serviceaccount:NAMESPACE:NAME; default: you."
+        "--as",
+        metavar="USER",
+        help="Check as system:serviceaccount:NAMESPACE:NAME. Default: the current user.",
     ),
 ]
 
@@ -32,10 +34,15 @@ def can_i(  # noqa: PLR0913, PLR0917  one for each flag
     everywhere: Annotated[bool, typer.Option("--all-namespaces", "-A")] = False,
     subresource: Annotated[str, typer.Option(metavar="log|exec|scale")] = "",
     user: AsOption = "",
-    quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Only the exit code.")] = False,
+    quiet: Annotated[
+        bool, typer.Option("--quiet", "-q", help="Print nothing; only set the exit code.")
+    ] = False,
     list_rules: Annotated[bool, typer.Option("--list", help="List all allowed actions.")] = False,
 ) -> None:
-    """Say yes, or no (exit code 1) and which rule is missing: auth can-i delete pods -n shop."""
+    """Check whether an action is allowed. If not, print the missing rule and exit with code 1.
+
+    Example: auth can-i delete pods -n shop
+    """
     if list_rules == bool(verb) or bool(verb) != bool(resource):
         raise typer.BadParameter("expected either VERB and KIND, or --list")
     if list_rules:
@@ -76,7 +83,7 @@ def _list_rules(namespace: str, user: str) -> None:
 
 @app.command("whoami", cls=Verb)
 def whoami(user: AsOption = "") -> None:
-    """Say who asks."""
+    """Print the current user."""
     with SyncClient.connect() as client:
         name = client.check_access(account=user).user
-    say([name or "somebody who may do everything: this machine's daemon, or a manager, is asked"])
+    say([name or "administrator (full access through the local daemon or a manager)"])

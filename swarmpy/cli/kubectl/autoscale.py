@@ -1,4 +1,4 @@
-"""`kubectl autoscale`: how many pods there are is decided by what they use."""
+"""`kubectl autoscale`: create a HorizontalPodAutoscaler for a workload."""
 
 from __future__ import annotations
 
@@ -19,13 +19,18 @@ app = verb()
 @with_flags
 def autoscale(
     targets: TargetsArgument,
-    most: Annotated[int, typer.Option("--max", min=1, help="At most so many pods.")],
-    least: Annotated[int, typer.Option("--min", min=1, help="At least so many.")] = 1,
-    cpu_percent: Annotated[int, typer.Option(min=1, help="Of what they reserve, on average.")] = 80,
+    most: Annotated[int, typer.Option("--max", min=1, help="Maximum number of pods.")],
+    least: Annotated[int, typer.Option("--min", min=1, help="Minimum number of pods.")] = 1,
+    cpu_percent: Annotated[
+        int, typer.Option(min=1, help="Target average CPU usage, in percent of the request.")
+    ] = 80,
     *,
     flags: MakingFlags,
 ) -> None:
-    """Let a deployment scale itself: autoscale deployment web --min=2 --max=10."""
+    """Create an autoscaler for a deployment.
+
+    Example: autoscale deployment web --min=2 --max=10
+    """
     for target in read_targets(targets):
         for name in target.names:
             reference = {

@@ -1,4 +1,4 @@
-"""Changes objects as Kubernetes shows them, one after the other, and says so."""
+"""Applies an in-place change to the Kubernetes form of objects and stores the result."""
 
 from __future__ import annotations
 
@@ -16,11 +16,13 @@ from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.kubernetes.update.rewrite import rewrite
 
 Change = Callable[[Kind, Object], None]
-"""Writes to the object that it is given. Raises InvalidInput where that cannot be done to it."""
+"""Modifies an object in place. Raises InvalidInput if the change does not apply to it."""
 
 
 def change_each(words: Sequence[str], wanted: Wanted, change: Change, done: str) -> None:
-    """Change every object that is meant; `done` is what is said behind its name."""
+    """Apply `change` to each selected object. Print `outcome` after the name of each
+    changed one.
+    """
     asked: list[Target] = read_targets(words)
     with SyncClient.connect() as client:
         picture = look(client, asked, wanted, ["stacks"])

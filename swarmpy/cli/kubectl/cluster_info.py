@@ -1,4 +1,4 @@
-"""`kubectl cluster-info`: who answers, and where."""
+"""`kubectl cluster-info`: display the addresses of the managers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ app = verb()
 
 @app.command(cls=Verb)
 def cluster_info() -> None:
-    """Say where the managers answer."""
+    """Display the addresses of the managers."""
     with SyncClient.connect() as client:
         answer = client.nodes()
     managers = [node for node in answer.nodes if node.HasField("manager")]

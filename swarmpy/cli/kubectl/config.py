@@ -1,4 +1,4 @@
-"""`kubectl config`: there is one context, which the environment names."""
+"""`kubectl config`: display the only context, which is set by environment variables."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ app = verb()
 @app.command(cls=Verb)
 def config(
     words: Annotated[list[str], typer.Argument(metavar="current-context|get-contexts|view|...")],
-    namespace: Annotated[str, typer.Option(help="Of set-context.")] = "",
+    namespace: Annotated[str, typer.Option(help="Namespace for set-context.")] = "",
     _current: Annotated[bool, typer.Option("--current", "--minify", hidden=True)] = False,
 ) -> None:
-    """Say which swarm and namespace are meant. The environment names both, and no file."""
+    """Display the current swarm and namespace. Both come from the environment, not from a file."""
     swarm = os.environ.get("SWARMPY_HOST") or HERE
     match words:
         case ["current-context"]:
@@ -33,7 +33,7 @@ def config(
             say(lines([["CURRENT", "NAME", "NAMESPACE"], ["*", swarm, shown]])[0])
         case ["set-context", *_] if namespace:
             remedy = f"export {NAMESPACE_VARIABLE}={namespace}"
-            raise InvalidInput("the environment says which namespace is meant", remedy=remedy)
+            raise InvalidInput("the namespace is set by an environment variable", remedy=remedy)
         case _:
             remedy = "export SWARMPY_HOST=HOST:2378 SWARMPY_IDENTITY=FILE"
-            raise InvalidInput("the environment says which swarm is meant", remedy=remedy)
+            raise InvalidInput("the swarm is selected by environment variables", remedy=remedy)

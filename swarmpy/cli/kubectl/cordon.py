@@ -1,4 +1,4 @@
-"""`kubectl cordon`: a node keeps its pods and gets no new ones."""
+"""`kubectl cordon`: mark nodes as unschedulable."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ def _cordon(client: SyncClient, node: Node) -> str:
     return "cordoned"
 
 
-app = node_verb("Let nodes keep their pods, and give them no new ones.", _cordon)
+app = node_verb("Mark nodes as unschedulable. Their existing pods keep running.", _cordon)

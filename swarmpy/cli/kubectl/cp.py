@@ -1,4 +1,4 @@
-"""`kubectl cp`: files and directories into a container, or out of it. The container needs tar."""
+"""`kubectl cp`: copy files and directories to or from a container, which must have tar."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from swarmpy.kubernetes.encode.selectors import Wanted
 app = verb()
 
 BYTES_MAX = 256 << 20
-"""What is copied at once is held in memory."""
+"""Size limit of one copy, because the archive is held in memory."""
 ContainerOption = Annotated[
-    str, typer.Option("--container", "-c", help="Of this one of the pod's, not the first.")
+    str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
 ]
 
 
@@ -32,10 +32,16 @@ def cp(
     container: ContainerOption = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Copy files: cp notes.txt web-0:/tmp/notes.txt, or cp web-0:/var/log ./log."""
+    """Copy files and directories to or from a container.
+
+    Examples: cp notes.txt web-0:/tmp/notes.txt; cp web-0:/var/log ./log
+    """
     inside, outside = _place(source), _place(target)
     if (inside is None) == (outside is None):
-        raise InvalidInput("one of the two is in a container", remedy="write POD:/PATH")
+        raise InvalidInput(
+            "exactly one of SOURCE and TARGET must be in a container",
+            remedy="write it as POD:/PATH",
+        )
     pod, path = inside or outside or ("", "")
     if "/" in pod:
         namespace, _, pod = pod.partition("/")
@@ -48,7 +54,7 @@ def cp(
 
 
 def _place(typed: str) -> tuple[str, str] | None:
-    """Return pod and path of POD:PATH; None for a path of this machine."""
+    """Split POD:PATH into pod and path. Return None for a local path."""
     pod, colon, path = typed.partition(":")
     return (pod, path) if colon and path and not pod.startswith((".", "/")) else None
 
@@ -56,7 +62,7 @@ def _place(typed: str) -> tuple[str, str] | None:
 def _run(
     client: SyncClient, task: str, container: str, argv: list[str], stdin: bytes | None = None
 ) -> bytes:
-    """Return what a command inside writes. Raises TaskRefused when it fails."""
+    """Run a command in the container and return its stdout. Raises TaskRefused if it fails."""
     said, wrong = bytearray(), bytearray()
     for output in client.exec(task, argv, stdin=stdin, container=container):
         said += output.stdout
@@ -70,7 +76,9 @@ def _run(
 
 def _refuse_if_long(length: int) -> None:
     if length > BYTES_MAX:
-        raise InvalidInput(f"it is more than {BYTES_MAX >> 20} MiB", remedy="copy it in parts")
+        raise InvalidInput(
+            f"the archive is larger than {BYTES_MAX >> 20} MiB", remedy="copy it in parts"
+        )
 
 
 def _fetch(client: SyncClient, task: str, container: str, path: str, target: Path) -> None:
@@ -86,7 +94,7 @@ def _fetch(client: SyncClient, task: str, container: str, path: str, target: Pat
 
 def _send(client: SyncClient, task: str, container: str, source: Path, path: str) -> None:
     if not source.exists():
-        raise InvalidInput(f"{source} is not there")
+        raise InvalidInput(f"{source} does not exist")
     try:
         _run(client, task, container, ["test", "-d", path])
         directory, name = path, source.resolve().name

@@ -1,4 +1,4 @@
-"""`kubectl create`: objects that must be new, of manifests or made up from a few flags."""
+"""`kubectl create`: create new objects from manifests or from flags."""
 
 from __future__ import annotations
 
@@ -32,9 +32,11 @@ def create(
         list[str] | None, typer.Argument(metavar="[KIND NAME [-- COMMAND...]]", show_default=False)
     ] = None,
 ) -> None:
-    """Make objects of manifests, or one by its flags; refuse when it is there.
+    """Create resources from manifests, or one resource from flags. Fails if one already exists.
 
-    create -f web.yaml; create deployment web --image=nginx; create configmap x --from-literal=a=b.
+    Examples: create -f web.yaml; create deployment web --image=nginx; create configmap x
+    --from-literal=a=b
+
     Kinds: namespace, configmap, secret generic, secret tls, secret docker-registry, deployment,
     job, cronjob, service clusterip, ingress, serviceaccount, role, clusterrole, rolebinding,
     clusterrolebinding; token SERVICEACCOUNT.
@@ -55,13 +57,14 @@ def create(
 
 
 def _log_in(flags: CreateFlags) -> None:
-    """Let nodes pull from a registry: here that is no matter of secrets."""
+    """Store registry credentials for all nodes. SwarmPy does not keep these in a Secret."""
     user, password = flags.docker_username, flags.docker_password
     if not (user and password):
-        raise InvalidInput("--docker-username and --docker-password are missing")
+        raise InvalidInput("--docker-username and --docker-password are required")
     if flags.dry_run and flags.output:
         raise InvalidInput(
-            "a docker-registry secret has no manifest here", remedy="use swarmpy registry login"
+            "a docker-registry secret cannot be printed as a manifest",
+            remedy="use swarmpy registry login",
         )
     if flags.dry_run:
         typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
@@ -72,7 +75,7 @@ def _log_in(flags: CreateFlags) -> None:
 
 
 def _show_token(names: Sequence[str], flags: CreateFlags) -> None:
-    """Print what an account shows to managers: a key that was made here, and its certificate."""
+    """Print a service account credential: a locally generated key and its certificate."""
     if len(names) != 1:
         raise InvalidInput("expected the name of one service account: create token NAME")
     if flags.dry_run:

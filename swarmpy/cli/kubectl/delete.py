@@ -1,4 +1,4 @@
-"""`kubectl delete`: objects by kind and name, by label, all of a kind, or those of manifests."""
+"""`kubectl delete`: delete objects by name, label selector, kind or manifest."""
 
 from __future__ import annotations
 
@@ -28,18 +28,22 @@ app = verb()
 @dataclass(frozen=True, slots=True)
 class DeleteFlags(ManifestFlags):
     selector: SelectorOption = ""
-    every: Annotated[bool, typer.Option("--all", help="All of the kind, in the namespace.")] = False
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Return when it is gone.")] = True
+    every: Annotated[
+        bool, typer.Option("--all", help="Delete all resources of the kind in the namespace.")
+    ] = False
+    wait: Annotated[
+        bool, typer.Option("--wait/--no-wait", help="Wait until the resources are gone.")
+    ] = True
     now: Annotated[
         bool,
-        typer.Option("--now", "--force", help="Return at once; what runs still ends in order."),
+        typer.Option("--now", "--force", help="Do not wait. Containers still stop gracefully."),
     ] = False
     ignore_not_found: Annotated[
-        bool, typer.Option("--ignore-not-found", help="What is gone already is no error.")
+        bool, typer.Option("--ignore-not-found", help="Succeed if a resource does not exist.")
     ] = False
     grace_period: Annotated[
         int,
-        typer.Option(metavar="SECONDS", help="Time for pods to stop; -1 keeps their own."),
+        typer.Option(metavar="SECONDS", help="Time that pods get to stop; -1 uses each pod's own."),
     ] = -1
 
     @property
@@ -55,9 +59,9 @@ def delete(
         list[str] | None, typer.Argument(metavar="[KIND[/NAME]]", show_default=False)
     ] = None,
 ) -> None:
-    """Delete objects, named or in manifests, and return when they are gone.
+    """Delete resources by name, label selector or manifest, and wait until they are gone.
 
-    What looks after a pod makes another. Data in claimed volumes goes with them.
+    A pod that belongs to a workload is replaced. Deleting a volume claim also deletes its data.
     """
     if bool(flags.files) == bool(targets):
         raise InvalidInput("expected either KIND and NAME, or -f FILE")
@@ -76,7 +80,7 @@ def delete(
 def _remove_named(words: list[str], flags: DeleteFlags) -> None:
     asked = read_targets(words)
     if not (flags.selector or flags.every or all(target.names for target in asked)):
-        raise InvalidInput("no name was specified", remedy="name one, or give -l or --all")
+        raise InvalidInput("no name was specified", remedy="give a name, -l or --all")
     wanted = Wanted(flags.namespace or DEFAULT_NAMESPACE, flags.selector)
     grace_s = flags.grace_period if flags.grace_period >= 0 else None
     going: list[Row] = []

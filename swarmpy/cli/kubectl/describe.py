@@ -1,4 +1,4 @@
-"""`kubectl describe`: all that there is to know of an object, and what happened to it."""
+"""`kubectl describe`: show the details and events of objects."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ def describe(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Say all there is to know of objects, and what happened to them."""
+    """Show details and events of resources."""
     event, pod = find_kind("event"), find_kind("pod")
     asked, wanted = read_targets(targets), Wanted(namespace, selector)
     with SyncClient.connect() as client:
         picture = look(client, asked, wanted, tables_of([Target(event), Target(pod)]))
     found = matching(picture, asked, wanted)
     if not found:
-        raise NotFound(f"nothing like that in namespace {namespace}")
+        raise NotFound(f"no matching resources found in namespace {namespace}")
     everywhere = Wanted(None)
     events = [one for _, one in matching(picture, [Target(event)], everywhere)]
     pods = [one for _, one in matching(picture, [Target(pod)], everywhere)]
@@ -76,7 +76,7 @@ def _told(kind: Kind, one: Object, pods: list[Object], events: list[Object]) -> 
 
 
 def _pods_of(kind: Kind, one: Object, pods: list[Object]) -> list[Object] | None:
-    """Return the pods on a node, or behind a Service; None for other kinds."""
+    """Return the pods on a node or selected by a Service. Return None for other kinds."""
     if kind.name == "Node":
         return [pod for pod in pods if pod["spec"].get("nodeName") == one["metadata"]["name"]]
     if kind.name == "Service":

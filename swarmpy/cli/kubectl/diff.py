@@ -1,4 +1,4 @@
-"""`kubectl diff`: what `apply` would change."""
+"""`kubectl diff`: show what `apply` would change."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ app = verb()
 @app.command(cls=Verb)
 @with_flags
 def diff(*, flags: ManifestFlags) -> None:
-    """Say how the swarm differs from manifests; change nothing.
+    """Show the differences between the swarm and the manifests, without changing anything.
 
-    Exit codes: 0 it does not differ, 1 it does, 2 an error.
+    Exit codes: 0 no differences, 1 differences found, 2 error.
     """
     request = load(flags).asked.request()
     request.dry_run = True

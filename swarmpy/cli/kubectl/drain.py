@@ -1,4 +1,4 @@
-"""`kubectl drain`: every pod leaves a node, as fast as disruption budgets allow."""
+"""`kubectl drain`: evict all pods from nodes, as fast as disruption budgets allow."""
 
 from __future__ import annotations
 
@@ -30,20 +30,23 @@ def drain(
             "--force",
             "--delete-emptydir-data",
             "--delete-local-data",
-            help="Also a node with data that cannot move.",
+            help="Drain a node even if it has local data that cannot move.",
         ),
     ] = False,
     _daemon_sets: Annotated[
         bool,
-        typer.Option("--ignore-daemonsets", help="They always leave, and come back by themselves."),
+        typer.Option(
+            "--ignore-daemonsets",
+            help="No effect: DaemonSet pods are always evicted and return automatically.",
+        ),
     ] = False,
     timeout: Annotated[
         float, typer.Option(parser=duration_s, metavar="DURATION", help="How long to wait.")
     ] = DEFAULT_TIMEOUT,  # type: ignore[assignment]  # typer parses defaults as well
 ) -> None:
-    """Move all pods away from nodes, give them no new ones, and return when they are empty."""
+    """Mark nodes as unschedulable, evict their pods and wait until they are empty."""
 
-    def empty(client: SyncClient, node: Node) -> str:
+    def drain_node(client: SyncClient, node: Node) -> str:
         ask_about_local_data(client, [node.id], force=local_data)
         client.update_node(node.id, availability=AVAILABILITY_DRAIN)
 
@@ -54,4 +57,4 @@ def drain(
         wait_until(client, ("tasks",), is_empty, timeout_s=timeout, what=what)
         return "drained"
 
-    each_node(nodes, empty)
+    each_node(nodes, drain_node)

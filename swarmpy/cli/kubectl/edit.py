@@ -1,4 +1,4 @@
-"""`kubectl edit`: an object in an editor; what was changed there is changed in the swarm."""
+"""`kubectl edit`: open objects in an editor and apply the changes to the swarm."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from swarmpy.kubernetes.update.rewrite import rewrite
 app = verb()
 
 EDITORS = ("KUBE_EDITOR", "VISUAL", "EDITOR")
-"""Variables that name one; vi without them."""
+"""Environment variables that name the editor, in order of precedence. The default is vi."""
 
 
 @app.command(cls=Verb)
 def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPACE) -> None:
-    """Change objects in your editor ($KUBE_EDITOR, $VISUAL, $EDITOR)."""
+    """Edit resources in your editor ($KUBE_EDITOR, $VISUAL or $EDITOR)."""
     asked, wanted = read_targets(targets), Wanted(namespace)
     with SyncClient.connect() as client:
         picture = look(client, asked, wanted, ["stacks"])
@@ -44,7 +44,7 @@ def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPAC
             try:
                 client.run(rewrite(client.client, picture, one, after, "edited"))
             except SwarmPyError:
-                render.warn(f"what you wrote is kept: {path}")
+                render.warn(f"your changes were saved to {path}")
                 raise
             path.unlink()
             say([f"{name} edited"])
@@ -64,4 +64,4 @@ def _let_edit(path: Path) -> None:
     except OSError as error:
         raise InvalidInput(f"{editor}: {error.strerror}", remedy="set EDITOR") from error
     if done.returncode:
-        raise InvalidInput(f"{editor} ended with exit code {done.returncode}; nothing was changed")
+        raise InvalidInput(f"{editor} exited with code {done.returncode}; nothing was changed")

@@ -1,4 +1,4 @@
-"""`kubectl exec`: a command in a container, on whatever node that is."""
+"""`kubectl exec`: run a command in a container on any node."""
 
 from __future__ import annotations
 
@@ -20,14 +20,16 @@ app = verb()
 def exec_(
     pod: Annotated[str, typer.Argument(metavar="POD | TYPE/NAME")],
     argv: Annotated[list[str], typer.Argument(metavar="-- COMMAND...")],
-    interactive: Annotated[bool, typer.Option("--stdin", "-i", help="Send it stdin.")] = False,
-    tty: Annotated[bool, typer.Option("--tty", "-t", help="Give it a terminal.")] = False,
+    interactive: Annotated[
+        bool, typer.Option("--stdin", "-i", help="Pass stdin to the command.")
+    ] = False,
+    tty: Annotated[bool, typer.Option("--tty", "-t", help="Allocate a TTY.")] = False,
     container: Annotated[
-        str, typer.Option("--container", "-c", help="In this one of the pod's, not the first.")
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
     ] = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Run a command in a container, and end with its exit code."""
+    """Run a command in a container and exit with its exit code."""
     with SyncClient.connect() as client:
         found = find_pods(client, pod, Wanted(namespace))[0]
         run_inside(

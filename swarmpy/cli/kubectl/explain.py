@@ -1,4 +1,4 @@
-"""`kubectl explain`: which fields an object has, as far as they mean something here."""
+"""`kubectl explain`: list the fields of a resource type that SwarmPy recognizes."""
 
 from __future__ import annotations
 
@@ -18,13 +18,18 @@ app = verb()
 
 @app.command(cls=Verb)
 def explain(path: Annotated[str, typer.Argument(metavar="KIND[.FIELD...]")]) -> None:
-    """List the fields of a kind, or below one of them: explain pod.spec.containers."""
+    """List the supported fields of a resource type, or of one of its fields.
+
+    Example: explain pod.spec.containers
+    """
     word, *fields = path.split(".")
     kind = find_kind(word)
     if kind.name not in KINDS:
-        raise InvalidInput(f"{kind.plural} are made by the swarm; no manifest describes them")
+        raise InvalidInput(f"{kind.plural} are created by the swarm and have no manifest fields")
     found = known_fields(kind.name, fields)
     say([f"KIND:     {kind.name}", f"VERSION:  {kind.api_version}", ""])
     if fields:
         say([f"FIELD:    {fields[-1]}", ""])
-    say(["FIELDS:", *(f"  {name}" for name in found)] if found else ["It is a plain value."])
+    say(
+        ["FIELDS:", *(f"  {name}" for name in found)] if found else ["This field has no subfields."]
+    )

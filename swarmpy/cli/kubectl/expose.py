@@ -1,4 +1,4 @@
-"""`kubectl expose`: a Service that leads to the pods of something."""
+"""`kubectl expose`: create a Service for a workload or pod."""
 
 from __future__ import annotations
 
@@ -23,19 +23,23 @@ app = verb()
 
 @dataclass(frozen=True, slots=True)
 class ExposeFlags(MakingFlags):
-    port: Annotated[int, typer.Option(min=0, max=65535, help="Default: the container's.")] = 0
-    target_port: Annotated[str, typer.Option(metavar="PORT|NAME", help="Default: --port.")] = ""
+    port: Annotated[
+        int, typer.Option(min=0, max=65535, help="Service port. Default: the first container port.")
+    ] = 0
+    target_port: Annotated[
+        str, typer.Option(metavar="PORT|NAME", help="Container port. Default: --port.")
+    ] = ""
     protocol: Annotated[str, typer.Option(metavar="TCP|UDP|SCTP")] = "TCP"
     kind: Annotated[str, typer.Option("--type", metavar="ClusterIP|NodePort|LoadBalancer")] = (
         "ClusterIP"
     )
-    name: Annotated[str, typer.Option(help="Default: that of what is exposed.")] = ""
+    name: Annotated[str, typer.Option(help="Service name. Default: the name of the resource.")] = ""
 
 
 @app.command(cls=Verb)
 @with_flags
 def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
-    """Make a Service that leads to the pods of a deployment, or to one pod."""
+    """Create a Service for the pods of a deployment, or for one pod."""
     asked, wanted = read_targets(targets), Wanted(flags.namespace)
     with SyncClient.connect() as client:
         found = matching(look(client, asked, wanted), asked, wanted)
@@ -44,7 +48,7 @@ def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
         labels = {**template["metadata"].get("labels", {})}
         labels.pop("pod-template-hash", None)
         if not labels:
-            raise InvalidInput("its pods have no labels to select them by", remedy="label them")
+            raise InvalidInput("the pods have no labels to use as a selector", remedy="add a label")
         port: dict[str, Any] = {"port": flags.port or _port(template), "protocol": flags.protocol}
         if flags.target_port:
             is_number = flags.target_port.isdecimal()
@@ -55,7 +59,7 @@ def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
 
 
 def _port(template: Object) -> int:
-    """Return the first port that a container names. Raises InvalidInput."""
+    """Return the first declared container port. Raises InvalidInput if there is none."""
     for container in template["spec"]["containers"]:
         for port in container.get("ports", ()):
             return int(port["containerPort"])

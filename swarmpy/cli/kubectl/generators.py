@@ -1,4 +1,4 @@
-"""Writes the objects that `create KIND NAME` asks for by flags."""
+"""Generates objects from command-line flags, for `create`, `run`, `expose` and `autoscale`."""
 
 from __future__ import annotations
 
@@ -29,39 +29,46 @@ from swarmpy.kubernetes.encode.selectors import Wanted
 
 @dataclass(frozen=True, slots=True)
 class CreateFlags(RouteFlags):
-    image: Annotated[str, typer.Option(help="Of a deployment or job.")] = ""
-    replicas: Annotated[int, typer.Option(min=0, help="Of a deployment.")] = 1
-    port: Annotated[int, typer.Option(min=0, max=65535, help="Where it listens.")] = 0
-    schedule: Annotated[str, typer.Option(help="Of a cronjob: */5 * * * *")] = ""
+    image: Annotated[str, typer.Option(help="Image of a deployment, job or cronjob.")] = ""
+    replicas: Annotated[int, typer.Option(min=0, help="Number of replicas of a deployment.")] = 1
+    port: Annotated[
+        int, typer.Option(min=0, max=65535, help="Port that the container listens on.")
+    ] = 0
+    schedule: Annotated[str, typer.Option(help="Schedule of a cronjob, such as '*/5 * * * *'.")] = (
+        ""
+    )
     from_: Annotated[
-        str, typer.Option("--from", metavar="cronjob/NAME", help="Of a job: a run of this.")
+        str, typer.Option("--from", metavar="cronjob/NAME", help="Create a job from this cronjob.")
     ] = ""
     from_file: FromFileOption = None
     from_literal: FromLiteralOption = None
     from_env_file: FromEnvFileOption = None
-    cert: Annotated[str, typer.Option(metavar="FILE", help="Of a tls secret.")] = ""
-    key: Annotated[str, typer.Option(metavar="FILE", help="Of a tls secret.")] = ""
-    type_: Annotated[str, typer.Option("--type", help="Of a generic secret.")] = "Opaque"
+    cert: Annotated[str, typer.Option(metavar="FILE", help="Certificate of a tls secret.")] = ""
+    key: Annotated[str, typer.Option(metavar="FILE", help="Private key of a tls secret.")] = ""
+    type_: Annotated[str, typer.Option("--type", help="Type of a generic secret.")] = "Opaque"
     docker_server: Annotated[
-        str, typer.Option(metavar="HOST", help="Of a docker-registry secret.")
+        str, typer.Option(metavar="HOST", help="Registry of a docker-registry secret.")
     ] = "docker.io"
-    docker_username: Annotated[str, typer.Option(help="Likewise.")] = ""
-    docker_password: Annotated[str, typer.Option(help="Likewise.")] = ""
+    docker_username: Annotated[str, typer.Option(help="User name for the registry.")] = ""
+    docker_password: Annotated[str, typer.Option(help="Password for the registry.")] = ""
     docker_email: Annotated[str, typer.Option(hidden=True)] = ""
     output: Annotated[
-        str, typer.Option("--output", "-o", metavar="yaml|json|name", help="Print it, too.")
+        str,
+        typer.Option(
+            "--output", "-o", metavar="yaml|json|name", help="Print the resource in this format."
+        ),
     ] = ""
 
 
-def generate(words: list[str], flags: CreateFlags) -> Object:  # noqa: PLR0911  each kind its own
-    """Return the object of KIND NAME [COMMAND...]. Raises InvalidInput."""
+def generate(words: list[str], flags: CreateFlags) -> Object:  # noqa: PLR0911  one per kind
+    """Build the object for `KIND NAME [COMMAND...]`. Raises InvalidInput."""
     kind = find_kind(words[0])
     if kind.name == "Secret":
         return _secret(words[1:], flags)
     if kind.name in {"Service", "Ingress"}:
         return route_object(kind.name, words[1:], flags)
     if len(words) < 2:
-        raise InvalidInput(f"the {kind.name} has no name")
+        raise InvalidInput(f"a name is required for the {kind.name}")
     name, command = words[1], words[2:]
     match kind.name:
         case "Namespace":
@@ -85,12 +92,14 @@ def generate(words: list[str], flags: CreateFlags) -> Object:  # noqa: PLR0911  
         case name_of_kind if name_of_kind in KINDS:
             return access_object(name_of_kind, name, flags)
         case _:
-            raise InvalidInput(f"{kind.plural} are made of manifests", remedy="create -f FILE")
+            raise InvalidInput(
+                f"{kind.plural} can only be created from a manifest", remedy="use create -f FILE"
+            )
 
 
 def _require(value: str, flag: str) -> None:
     if not value:
-        raise InvalidInput(f"{flag} is missing")
+        raise InvalidInput(f"{flag} is required")
 
 
 def _config_map(name: str, flags: CreateFlags) -> Object:
@@ -107,19 +116,19 @@ def _config_map(name: str, flags: CreateFlags) -> Object:
 
 
 def _secret(words: list[str], flags: CreateFlags) -> Object:
-    """Return `secret generic NAME` or `secret tls NAME`."""
+    """Build the Secret for `secret generic NAME` or `secret tls NAME`."""
     kind, name = words if len(words) == 2 else ("", "")
     if kind == "generic":
         content = given_content("", flags.from_file, flags.from_literal, flags.from_env_file)
         data, type_ = content.entries, flags.type_
     elif kind == "tls":
-        _require(flags.cert and flags.key, "--cert or --key")
+        _require(flags.cert and flags.key, "each of --cert and --key")
         files = {"tls.crt": flags.cert, "tls.key": flags.key}
         data, type_ = {key: read_given(path) for key, path in files.items()}, "kubernetes.io/tls"
     else:
         raise InvalidInput(
             "expected secret generic NAME, or secret tls NAME",
-            remedy="for a registry: swarmpy registry login",
+            remedy="for a registry, use swarmpy registry login",
         )
     return {
         "apiVersion": "v1",
@@ -135,10 +144,10 @@ def _encoded(data: bytes) -> str:
 
 
 def _run_of(name: str, flags: CreateFlags) -> Object:
-    """Return a Job that does what a CronJob's runs do."""
+    """Build a Job from the job template of the CronJob named by --from."""
     asked = read_targets([flags.from_])
     if asked[0].kind.name != "CronJob":
-        raise InvalidInput(f"--from {flags.from_!r} is no cronjob/NAME")
+        raise InvalidInput(f"invalid --from {flags.from_!r}: expected cronjob/NAME")
     wanted = Wanted(flags.namespace or DEFAULT_NAMESPACE)
     with SyncClient.connect() as client:
         [(_, one)] = matching(look(client, asked, wanted), asked, wanted)

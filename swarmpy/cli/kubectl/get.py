@@ -1,4 +1,4 @@
-"""`kubectl get`: what there is, and, while it is watched, what becomes of it."""
+"""`kubectl get`: list objects and optionally watch them for changes."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ app = verb()
 
 @dataclass(frozen=True, slots=True)
 class GetFlags(OutputFlags):
-    """What is listed, and how."""
+    """Flags that select the objects and the output format."""
 
     namespace: NamespaceOption = DEFAULT_NAMESPACE
     everywhere: Annotated[
-        bool, typer.Option("--all-namespaces", "-A", help="In every namespace.")
+        bool, typer.Option("--all-namespaces", "-A", help="List resources in all namespaces.")
     ] = False
     selector: SelectorOption = ""
     field_selector: Annotated[
-        str, typer.Option(metavar="FIELDS", help="status.phase=Running and the like.")
+        str, typer.Option(metavar="FIELDS", help="Field selector, such as status.phase=Running.")
     ] = ""
-    watch: Annotated[bool, typer.Option("--watch", "-w", help="Go on with each change.")] = False
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Keep watching for changes.")] = False
     ignore_not_found: Annotated[
-        bool, typer.Option("--ignore-not-found", help="Nothing is no error.")
+        bool, typer.Option("--ignore-not-found", help="Succeed if a resource does not exist.")
     ] = False
 
     @property
@@ -57,7 +57,7 @@ class GetFlags(OutputFlags):
 @app.command(cls=Verb)
 @with_flags
 def get(targets: TargetsArgument, flags: GetFlags) -> None:
-    """List what there is: nodes, pods, deployments, services, jobs, events, all, ..."""
+    """Display one or more resources: nodes, pods, deployments, services, jobs, events, all, ..."""
     asked = read_targets(targets)
     view = _View(asked, flags)
     picture = Picture()
@@ -75,7 +75,7 @@ def get(targets: TargetsArgument, flags: GetFlags) -> None:
 
 @contextmanager
 def _without_collector() -> Iterator[None]:
-    """Let nobody look for garbage where much is made and all of it kept: a quarter less time."""
+    """Disable the cyclic GC while building many objects that all stay alive; saves about 25%."""
     gc.disable()
     try:
         yield
@@ -84,7 +84,7 @@ def _without_collector() -> Iterator[None]:
 
 
 class _View:
-    """Prints everything once, and after that what has changed of it."""
+    """Prints all objects once, then only those that changed."""
 
     def __init__(self, asked: Sequence[Target], flags: GetFlags) -> None:
         self._asked = asked
@@ -96,7 +96,7 @@ class _View:
             now_s=lambda: time.now_ms() / 1000,
         )
         self._shown: dict[str, Any] | None = None
-        """Id -> what was last said of an object; None at first."""
+        """UID -> the last printed form of the object. None before the first listing."""
 
     def show(self, picture: Picture) -> None:
         try:

@@ -1,4 +1,4 @@
-"""The templates of `-o jsonpath`: text with expressions in braces.
+"""Evaluates `-o jsonpath` templates: text with expressions in braces.
 
     {.items[*].metadata.name}    {range .items[*]}{.metadata.name}{", "}{end}
     {.status.conditions[?(@.type=="Ready")].status}    {..image}    {.items[0]['kind']}
@@ -37,14 +37,14 @@ RANGE, END = "range ", "end"
 
 
 def render(template: str, value: Any) -> str:
-    """Return the template with what its expressions find in `value`. Raises InvalidInput."""
+    """Render a template against `value`. Raises InvalidInput."""
     parts = _BRACES.split(template if "{" in template else f"{{{template}}}")
     text, _ = _rendered(parts, 0, value)
     return text
 
 
 def _rendered(parts: list[str], start: int, value: Any) -> tuple[str, int]:
-    """Render up to the end, or to the {end} of a range; parts are text and expressions in turn."""
+    """Render to the last part or a range's {end}. `parts` alternates text and expressions."""
     said, at = [], start
     while at < len(parts):
         part = parts[at].strip() if at % 2 else parts[at]
@@ -66,17 +66,17 @@ def _rendered(parts: list[str], start: int, value: Any) -> tuple[str, int]:
 
 
 def find(path: str, value: Any) -> list[Any]:
-    """Return everything that a path leads to; nothing where a field is not there.
+    """Return all values that a path matches. A missing field matches nothing.
 
     Raises:
-        InvalidInput: it is no path.
+        InvalidInput: the path is invalid.
     """
     found, at = [value], 0
     path = path.strip().removeprefix("$").removeprefix("@")
     while at < len(path) and path[at:] != ".":
         step = _STEP.match(path, at)
         if step is None:
-            raise InvalidInput(f"{path!r} is no JSONPath from {path[at:]!r} on")
+            raise InvalidInput(f"invalid JSONPath {path!r} at {path[at:]!r}")
         found = [one for before in found for one in _taken(step, before)]
         at = step.end()
     return found
@@ -128,7 +128,9 @@ def _sliced(typed: str, value: Any) -> list[Any]:
 def _holds(condition: str, value: Any) -> bool:
     comparison = _COMPARISON.fullmatch(condition)
     if comparison is None:
-        raise InvalidInput(f'{condition!r} is no filter; write @.type=="Ready"')
+        raise InvalidInput(
+            f'invalid JSONPath filter {condition!r}: expected a test such as @.type=="Ready"'
+        )
     path, sign, literal = comparison.groups()
     found = find(path, value)
     if sign is None:

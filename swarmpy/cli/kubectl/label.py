@@ -1,4 +1,4 @@
-"""`kubectl label`, and what `annotate` has in common with it."""
+"""`kubectl label`, and the argument parsing that it shares with `annotate`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ app = verb()
 
 
 OverwriteOption = Annotated[
-    bool, typer.Option("--overwrite", help="Also where there is one of that key.")
+    bool, typer.Option("--overwrite", help="Allow existing values to be overwritten.")
 ]
 
 
@@ -42,49 +42,54 @@ def label(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Give objects labels, or take them away: label node alpha disk=ssd old-."""
+    """Add or remove labels on resources.
+
+    Example: label node alpha disk=ssd old-
+    """
     marks = Marks.read(targets, "label", overwrite=overwrite)
 
-    def of_node(client: SyncClient, node: Node) -> str:
+    def label_node(client: SyncClient, node: Node) -> str:
         marks.refuse_others(node.description.hostname, node.spec.labels)
         client.update_node(node.id, labels_add=marks.added, labels_remove=marks.removed)
         return "labeled"
 
     asked = read_targets(marks.names)
     if asked[0].kind.name == "Node":
-        each_node([name for target in asked for name in target.names], of_node)
+        each_node([name for target in asked for name in target.names], label_node)
     else:
         change_each(marks.names, Wanted(namespace, selector), marks.put, "labeled")
 
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """Labels, or annotations, that objects shall have, or have no more."""
+    """Labels or annotations to add to objects or remove from them."""
 
     noun: str
     names: Sequence[str]
-    """Words that say which objects."""
+    """The arguments that name the objects."""
     added: Mapping[str, str]
     removed: Sequence[str]
     overwrite: bool
 
     @classmethod
     def read(cls, words: Sequence[str], noun: str, *, overwrite: bool) -> Self:
-        """Return what KIND NAME KEY=VALUE KEY- asks for. Raises InvalidInput."""
+        """Parse `KIND NAME KEY=VALUE KEY-`. Raises InvalidInput."""
         names, given = split(words)
         if not given:
-            raise InvalidInput("expected KEY=VALUE, or KEY- to take one away")
+            raise InvalidInput("expected KEY=VALUE, or KEY- to remove a key")
         added = pairs([word for word in given if "=" in word])
         return cls(noun, names, added, [one[:-1] for one in given if "=" not in one], overwrite)
 
     def refuse_others(self, name: str, present: Mapping[str, str]) -> None:
-        """Raise Clash where another value would be lost."""
+        """Raise Clash if an existing value would be overwritten without --overwrite."""
         taken = [key for key, value in self.added.items() if present.get(key, value) != value]
         if taken and not self.overwrite:
-            raise Clash(f"{name} has the {self.noun} {taken[0]!r} already", remedy="--overwrite")
+            raise Clash(
+                f"{name} already has the {self.noun} {taken[0]!r}", remedy="use --overwrite"
+            )
 
     def put(self, _kind: Kind, one: Object) -> None:
-        """Write them into an object."""
+        """Apply the update to an object in place."""
         present = one["metadata"].setdefault(f"{self.noun}s", {})
         self.refuse_others(one["metadata"]["name"], present)
         present.update(self.added)

@@ -1,4 +1,4 @@
-"""`kubectl logs`: the lines of a pod, of something's first pod, or of all pods with a label."""
+"""`kubectl logs`: print the logs of a pod, a workload's first pod, or pods matching a selector."""
 
 from __future__ import annotations
 
@@ -26,28 +26,43 @@ from swarmpy.task_group import TaskGroup
 app = verb()
 
 SELECTED_TAIL = 10
-"""Lines of each pod that a label selects, unless --tail says another number."""
+"""Default number of lines per pod when a label selector is used."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogsFlags:
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with new lines.")] = False
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Stream new lines.")] = False
     tail: Annotated[
-        int | None, typer.Option(min=-1, help="Lines from the end; -1: all.", show_default=False)
+        int | None,
+        typer.Option(
+            min=-1, help="Number of recent lines to show; -1 shows all.", show_default=False
+        ),
     ] = None
-    since: Annotated[str, typer.Option(metavar="DURATION", help="Not older than this.")] = ""
-    timestamps: Annotated[bool, typer.Option("--timestamps", help="Show the time.")] = False
-    prefix: Annotated[bool, typer.Option("--prefix", help="Show the pod and container.")] = False
-    container: Annotated[
-        str, typer.Option("--container", "-c", help="Of this one; else of the first.")
+    since: Annotated[
+        str, typer.Option(metavar="DURATION", help="Only show lines newer than this.")
     ] = ""
-    all_containers: Annotated[bool, typer.Option("--all-containers", help="Of each.")] = False
-    all_pods: Annotated[bool, typer.Option("--all-pods", help="Of each pod of TYPE/NAME.")] = False
+    timestamps: Annotated[
+        bool, typer.Option("--timestamps", help="Prefix each line with its timestamp.")
+    ] = False
+    prefix: Annotated[
+        bool, typer.Option("--prefix", help="Prefix each line with its pod and container.")
+    ] = False
+    container: Annotated[
+        str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
+    ] = ""
+    all_containers: Annotated[
+        bool, typer.Option("--all-containers", help="Show the logs of all containers.")
+    ] = False
+    all_pods: Annotated[
+        bool, typer.Option("--all-pods", help="Show the logs of all pods of TYPE/NAME.")
+    ] = False
     selector: SelectorOption = ""
     previous: Annotated[
-        bool, typer.Option("--previous", "-p", help="Of the runs before its last restart.")
+        bool, typer.Option("--previous", "-p", help="Show the logs from before the last restart.")
     ] = False
-    max_log_requests: Annotated[int, typer.Option(min=1, help="Pods followed at once.")] = 5
+    max_log_requests: Annotated[
+        int, typer.Option(min=1, help="Maximum number of logs to follow at once.")
+    ] = 5
     namespace: NamespaceOption = DEFAULT_NAMESPACE
 
 
@@ -59,7 +74,7 @@ class Source:
     pod: str
     container: str
     until_ms: int = 0
-    """Lines from then on are left out; 0: none are."""
+    """Lines at or after this time are omitted; 0 means no limit."""
 
 
 @app.command(cls=Verb)
@@ -68,7 +83,7 @@ def logs(
     flags: LogsFlags,
     pod: Annotated[str, typer.Argument(metavar="[POD | TYPE/NAME]", show_default=False)] = "",
 ) -> None:
-    """Print what a container said."""
+    """Print the logs of a container."""
     if bool(pod) == bool(flags.selector):
         raise InvalidInput("expected one POD or TYPE/NAME, or a selector: -l app=web")
     with SyncClient.connect() as client:
@@ -93,7 +108,10 @@ def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[Source]:
 
 
 def _restarted_ms(pod: Object, container: str) -> int:
-    """Return when its present run began; 0 while it waits for one. Raises NotFound."""
+    """Return the start time of the container's current run, or 0 if it is not running.
+
+    Raises NotFound if the container has never restarted.
+    """
     for status in pod["status"].get("containerStatuses", ()):
         if status["name"] == container and status["restartCount"]:
             began = status["state"].get("running", {}).get("startedAt")
@@ -103,15 +121,16 @@ def _restarted_ms(pod: Object, container: str) -> int:
 
 
 async def _print_all(client: Client, sources: Sequence[Source], flags: LogsFlags) -> None:
-    """Print source after source; those that are followed, all at once."""
+    """Print the sources one after another, or concurrently when following."""
     if not flags.follow:
         for source in sources:
             await _print(client, source, flags)
         return
     if len(sources) > flags.max_log_requests:
         raise InvalidInput(
-            f"{len(sources)} containers are more than may be followed at once",
-            remedy=f"--max-log-requests {len(sources)}",
+            f"cannot follow {len(sources)} containers at once: "
+            f"the limit is {flags.max_log_requests}",
+            remedy=f"use --max-log-requests {len(sources)}",
         )
     async with TaskGroup() as group:
         for source in sources:

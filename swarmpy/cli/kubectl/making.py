@@ -1,5 +1,3 @@
-"""Makes objects that a verb has written itself, as if they stood in a manifest."""
-
 from __future__ import annotations
 
 import json
@@ -23,17 +21,22 @@ from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 @dataclass(frozen=True, slots=True)
 class MakingFlags:
     namespace: NamespaceOption = DEFAULT_NAMESPACE
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be made.")] = False
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only print what would be created.")
+    ] = False
     output: Annotated[
-        str, typer.Option("--output", "-o", metavar="yaml|json|name", help="Print it, too.")
+        str,
+        typer.Option(
+            "--output", "-o", metavar="yaml|json|name", help="Print the resource in this format."
+        ),
     ] = ""
 
 
 def make(one: Object, flags: MakingFlags, *, quietly: bool = False) -> None:
-    """Make an object that must be new. With --dry-run and -o it becomes a manifest.
+    """Create a generated object. With --dry-run and -o, only print it as a manifest.
 
     Raises:
-        AlreadyExists: there is one of its name.
+        AlreadyExists: an object with this name exists.
     """
     loaded = load_objects([(one["kind"].lower(), json.dumps(one))], namespace=flags.namespace)
     for warning in loaded.warnings:
@@ -52,7 +55,7 @@ def make(one: Object, flags: MakingFlags, *, quietly: bool = False) -> None:
 
 
 def written(kind: str, api_version: str, name: str, spec: dict[str, Any]) -> Object:
-    """Return an object with a label that says what it is for, as kubectl writes it."""
+    """Build an object with an `app` label, as kubectl's generators do."""
     about = {"name": name, "labels": {"app": name}}
     return {"apiVersion": api_version, "kind": kind, "metadata": about, "spec": spec}
 
@@ -66,7 +69,7 @@ def workload(
     replicas: int | None = None,
     port: int = 0,
 ) -> Object:
-    """Return a Deployment or a Job of one container."""
+    """Build a Deployment or a Job with one container."""
     container: dict[str, Any] = {"name": name.partition(".")[0], "image": image}
     if command:
         container["command"] = list(command)

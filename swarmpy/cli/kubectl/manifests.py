@@ -1,4 +1,4 @@
-"""What `apply`, `create`, `replace` and `delete` have in common: objects of manifests."""
+"""Manifest handling shared by `apply`, `create`, `replace`, `diff` and `delete`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
 
 @dataclass(frozen=True, slots=True)
 class ManifestFlags:
-    """Where the objects are written down."""
+    """Flags of the commands that read manifests."""
 
     files: Annotated[
         list[str] | None,
@@ -37,20 +37,24 @@ class ManifestFlags:
         ),
     ] = None
     recursive: Annotated[
-        bool, typer.Option("--recursive", "-R", help="Look into directories of directories, too.")
+        bool, typer.Option("--recursive", "-R", help="Read directories recursively.")
     ] = False
     namespace: Annotated[
         str,
         typer.Option(
             "--namespace", "-n", envvar=NAMESPACE_VARIABLE,
-            help="Of objects that name none. Default: default.",
+            help="Namespace for resources that specify none. Default: default.",
         ),
     ] = ""  # fmt: skip
     values: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="NAME=VALUE", help="Written for <NAME> and ${NAME}."),
+        typer.Option(
+            "--set", metavar="NAME=VALUE", help="Substitute VALUE for <NAME> and ${NAME}."
+        ),
     ] = None
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would change.")] = False
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only print what would change.")] = (
+        False
+    )
     timeout: Annotated[
         float, typer.Option(parser=duration_s, metavar="DURATION", help="How long to wait.")
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well
@@ -58,13 +62,13 @@ class ManifestFlags:
 
 @dataclass(frozen=True, slots=True)
 class ApplyFlags(ManifestFlags):
-    waits: Annotated[bool, typer.Option("--wait", help="Return when all pods run.")] = False
+    waits: Annotated[bool, typer.Option("--wait", help="Wait until all pods are running.")] = False
 
 
 def load(flags: ManifestFlags, *, makes_names_up: bool = False) -> LoadedObjects:
-    """Return what the manifests ask for; say what is worth knowing about them."""
+    """Load the manifests and print any warnings."""
     if not flags.files:
-        raise InvalidInput("no manifest is named", remedy="-f FILE")
+        raise InvalidInput("no manifest was given", remedy="use -f FILE")
     loaded = load_objects(
         read_sources(flags.files, recursive=flags.recursive),
         namespace=flags.namespace,
@@ -77,7 +81,7 @@ def load(flags: ManifestFlags, *, makes_names_up: bool = False) -> LoadedObjects
 
 
 def ask(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Asked:
-    """Make or change the objects of the manifests, and say what became of each; return them."""
+    """Apply the manifests, print the outcome for each object, and return what was applied."""
     loaded = load(flags, makes_names_up=mode == APPLY_MODE_CREATE)
     request = loaded.asked.request()
     request.mode, request.dry_run = mode, flags.dry_run
@@ -91,7 +95,7 @@ def ask(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Asked:
 
 
 def remove_written(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) -> None:
-    """Remove the objects of the manifests. Raises NotFound when one was not there."""
+    """Delete the objects in the manifests. Raises NotFound if one does not exist."""
     loaded = load(flags)
     objects = [part for one in loaded.asked.objects for part in one.parts]
     missing = []
@@ -110,5 +114,5 @@ def remove_written(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) ->
 
 
 def dry(flags: ManifestFlags) -> str:
-    """Return what is said behind something that only would have been done."""
+    """Return the suffix for output lines: " (dry run)" or ""."""
     return " (dry run)" if flags.dry_run else ""

@@ -1,4 +1,4 @@
-"""What verbs do to nodes, and what they say of it."""
+"""Shared code for the verbs that act on nodes."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ NodesArgument = Annotated[list[str], typer.Argument(metavar="NODE")]
 
 
 def each_node(names: Sequence[str], do: Callable[[SyncClient, Node], str]) -> None:
-    """Do something to each node; print what it returns behind the node's name.
+    """Run `action` on each node and print its result after the node's name.
 
     Raises:
-        NotFound: there is no such node; those before it are done.
+        NotFound: a node does not exist. The nodes before it have been processed.
     """
     with SyncClient.connect() as client:
         for name in names:
@@ -28,7 +28,7 @@ def each_node(names: Sequence[str], do: Callable[[SyncClient, Node], str]) -> No
 
 
 def node_verb(about: str, do: Callable[[SyncClient, Node], str]) -> typer.Typer:
-    """Return the app of a verb that has nothing but nodes to work on."""
+    """Return the app for a verb whose only arguments are node names."""
     app = verb()
 
     @app.command(help=about, cls=Verb)

@@ -1,4 +1,7 @@
-"""Reads objects out of the swarm: one picture of it, and what of that a person asked for."""
+"""Resolves resource arguments to objects, and waits for objects to change.
+
+Arguments have the forms `pods`, `pod a b`, `pod/a deploy/b`, `po,svc` and `all`.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +17,12 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 
 
 def tables_of(targets: Iterable[Target]) -> list[str]:
-    """Return the tables that have to be read for these."""
+    """Return the store tables that the targets are built from."""
     return sorted({table for target in targets for table in target.kind.tables})
 
 
 def reads_of(targets: Iterable[Target], wanted: Wanted, verb: str = "") -> list[AccessQuestion]:
-    """Return what whoever asks for these must be allowed to; `verb` where it is another one."""
+    """Return the permissions needed to read the targets. `verb` overrides get or list."""
     return [
         AccessQuestion(
             verb=verb or ("get" if target.names else "list"),
@@ -35,10 +38,10 @@ def reads_of(targets: Iterable[Target], wanted: Wanted, verb: str = "") -> list[
 def look(
     client: SyncClient, targets: Sequence[Target], wanted: Wanted, also: Iterable[str] = ()
 ) -> Picture:
-    """Return what is there now of what these are made from, and of other tables.
+    """Return a snapshot of the tables that the targets are built from, plus `extra_tables`.
 
     Raises:
-        PermissionDenied: whoever asks may not read them.
+        PermissionDenied: the caller may not read the targets.
     """
     tables = sorted({*tables_of(targets), *also})
     return picture_of(client, tables, reads_of(targets, wanted))
@@ -47,7 +50,7 @@ def look(
 def picture_of(
     client: SyncClient, tables: Sequence[str], reads: Sequence[AccessQuestion] = ()
 ) -> Picture:
-    """Return what is there now, or of it what whoever asks may see."""
+    """Return a snapshot of the tables, limited to what the caller may read."""
     picture = Picture()
     changes = client.watch(tables, reads=reads)
     picture.take(next(changes))
@@ -58,7 +61,7 @@ def picture_of(
 def matching(
     picture: Picture, targets: Sequence[Target], wanted: Wanted
 ) -> list[tuple[Kind, Object]]:
-    """Return all that is meant. Raises NotFound when something named is not there."""
+    """Return the objects that match. Raises NotFound if a named object does not exist."""
     swarm = Swarm(picture)
     found: list[tuple[Kind, Object]] = []
     for target in targets:

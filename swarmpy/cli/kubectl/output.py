@@ -1,4 +1,4 @@
-"""Prints objects in the form that `-o` asks for."""
+"""Prints objects as tables, in the formats of `-o`, or in the layout of `describe`."""
 
 from __future__ import annotations
 
@@ -23,17 +23,22 @@ FORMS = "wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH
 
 @dataclass(frozen=True, slots=True)
 class OutputFlags:
-    """How objects are printed."""
+    """Flags that control the output format."""
 
     output: Annotated[
-        str, typer.Option("--output", "-o", metavar="FORM", help=FORMS, show_default=False)
+        str, typer.Option("--output", "-o", metavar="FORMAT", help=FORMS, show_default=False)
     ] = ""
-    sort_by: Annotated[str, typer.Option(metavar="JSONPATH", help="Order by this field.")] = ""
-    show_labels: Annotated[bool, typer.Option("--show-labels", help="A column of labels.")] = False
+    sort_by: Annotated[str, typer.Option(metavar="JSONPATH", help="Sort by this field.")] = ""
+    show_labels: Annotated[
+        bool, typer.Option("--show-labels", help="Show all labels in the last column.")
+    ] = False
     label_columns: Annotated[
-        str, typer.Option("--label-columns", "-L", metavar="KEYS", help="A column for each label.")
+        str,
+        typer.Option("--label-columns", "-L", metavar="KEYS", help="Show these labels as columns."),
     ] = ""
-    no_headers: Annotated[bool, typer.Option("--no-headers", help="Rows alone.")] = False
+    no_headers: Annotated[
+        bool, typer.Option("--no-headers", help="Do not print column headers.")
+    ] = False
 
     @property
     def is_table(self) -> bool:
@@ -41,7 +46,7 @@ class OutputFlags:
 
 
 def in_order(found: Sequence[Found], flags: OutputFlags) -> list[Found]:
-    """Return them as --sort-by says; what has no such field comes first."""
+    """Sort by --sort-by. Objects without the field come first."""
     if not flags.sort_by:
         return list(found)
     path = flags.sort_by.strip("{}")
@@ -56,10 +61,10 @@ def in_order(found: Sequence[Found], flags: OutputFlags) -> list[Found]:
 
 
 def show_whole(found: Sequence[Found], output: str, *, as_list: bool) -> None:
-    """Print objects otherwise than as a table. One alone is no list, unless `as_list`.
+    """Print objects in a non-table format. A single object is wrapped in a List only if `as_list`.
 
     Raises:
-        InvalidInput: there is no such form.
+        InvalidInput: the format is unknown.
     """
     objects = [one for _, one in found]
     form, _, template = output.partition("=")
@@ -79,7 +84,7 @@ def show_whole(found: Sequence[Found], output: str, *, as_list: bool) -> None:
         case "custom-columns" if template:
             _custom_columns(objects, template)
         case _:
-            raise InvalidInput(f"{output!r} is no form of output", remedy=f"it is {FORMS}")
+            raise InvalidInput(f"unknown output format {output!r}", remedy=f"use {FORMS}")
 
 
 def _custom_columns(objects: Sequence[Object], typed: str) -> None:
@@ -92,7 +97,7 @@ def _custom_columns(objects: Sequence[Object], typed: str) -> None:
 
 
 class Table:
-    """Prints rows, and more rows later that stand under the same headers."""
+    """Prints tables incrementally: later rows line up under the headers already printed."""
 
     def __init__(
         self,
@@ -109,7 +114,7 @@ class Table:
         self._widths: dict[str, list[int]] = {}
 
     def show(self, found: Sequence[Found]) -> None:
-        """Print a table for each kind; a kind that was shown before gets only rows."""
+        """Print one table per kind. For a kind that was printed before, print only the rows."""
         for kind, group in groupby(found, key=lambda one: one[0]):
             columns = self._columns(kind)
             now_s = self._now_s()
@@ -121,7 +126,7 @@ class Table:
             say(["", *said] if before is None and len(self._widths) > 1 else said)
 
     def cells(self, kind: Kind, one: Object) -> list[str]:
-        """Return what a row says of an object whatever the time is."""
+        """Return an object's cells at a fixed time, so that a change in age is not a difference."""
         return [column.cell(one, 0.0) for column in self._columns(kind)]
 
     def _columns(self, kind: Kind) -> list[Column]:

@@ -1,4 +1,4 @@
-"""`kubectl patch`: a part of an object, written over what is there."""
+"""`kubectl patch`: update objects with a strategic merge, JSON merge or JSON patch."""
 
 from __future__ import annotations
 
@@ -22,20 +22,25 @@ app = verb()
 @app.command(cls=Verb)
 def patch(
     targets: TargetsArgument,
-    part: Annotated[str, typer.Option("--patch", "-p", metavar="JSON", help="null takes away.")],
+    part: Annotated[
+        str, typer.Option("--patch", "-p", metavar="JSON", help="The patch; null removes a field.")
+    ],
     kind: Annotated[str, typer.Option("--type", metavar="|".join(PATCHES))] = "strategic",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Change a part of objects: patch svc web -p '{"spec": {"selector": {"color": "green"}}}'."""
+    """Update fields of a resource.
+
+    Example: patch svc web -p '{"spec": {"selector": {"color": "green"}}}'
+    """
     if kind not in PATCHES:
-        raise InvalidInput(f"--type {kind!r} is none of {', '.join(PATCHES)}")
+        raise InvalidInput(f"invalid --type {kind!r}: expected one of {', '.join(PATCHES)}")
     try:
         wanted = json.loads(part)
     except json.JSONDecodeError as error:
-        raise InvalidInput(f"the patch is no JSON: {error}") from None
+        raise InvalidInput(f"the patch is not valid JSON: {error}") from None
     if isinstance(wanted, dict) is (kind == "json"):
         remedy = "write [{...}]" if kind == "json" else "write {...}"
-        raise InvalidInput(f"that is no {kind} patch", remedy=remedy)
+        raise InvalidInput(f"invalid {kind} patch", remedy=remedy)
 
     def change(_kind: Kind, one: Object) -> None:
         after = PATCHES[kind](one, wanted)

@@ -1,5 +1,3 @@
-"""Finds the pods that a person means: one by name, or those that something looks after."""
-
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -16,10 +14,10 @@ TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", "loa
 
 
 def find_pods(client: SyncClient, word: str, wanted: Wanted) -> list[Object]:
-    """Return the pod POD, or the pods of TYPE/NAME; without either, those that fit `wanted`.
+    """Return the pod POD or the pods of TYPE/NAME. If `arg` is empty, use only the selection.
 
     Raises:
-        NotFound: there is none.
+        NotFound: the object does not exist or has no pods.
     """
     pod = find_kind("pod")
     picture = picture_of(client, TABLES)
@@ -37,13 +35,13 @@ def find_pods(client: SyncClient, word: str, wanted: Wanted) -> list[Object]:
 
 
 def _is_behind(pod: Object, service: Object) -> bool:
-    """Say whether a Service leads to it."""
+    """Return whether `service` is a Service that selects the pod."""
     selector = service["spec"].get("selector", {}) if service["kind"] == "Service" else {}
     return bool(selector) and has_labels(pod, selector)
 
 
 def _is_of(pod: Object, owner_object: Object) -> bool:
-    """Say whether it belongs to this object; a Deployment's belong to its ReplicaSets."""
+    """Return whether the object owns the pod. A Deployment owns pods through its ReplicaSets."""
     uid = owner_object["metadata"]["uid"]
     owners: Sequence[Object] = pod["metadata"].get("ownerReferences", ())
     return any(f"{owner['uid']}-".startswith(f"{uid}-") for owner in owners)

@@ -1,4 +1,4 @@
-"""`kubectl port-forward`: a port of this machine leads to one of a pod."""
+"""`kubectl port-forward`: forward local ports to a pod."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ PIECE_BYTES = 64 * 1024
 @app.command(cls=Verb)
 def port_forward(
     pod: Annotated[str, typer.Argument(metavar="POD | TYPE/NAME")],
-    ports: Annotated[list[str], typer.Argument(metavar="[HERE:]PORT")],
-    address: Annotated[str, typer.Option(help="Of this machine, to listen on.")] = "127.0.0.1",
+    ports: Annotated[list[str], typer.Argument(metavar="[LOCAL_PORT:]PORT")],
+    address: Annotated[str, typer.Option(help="Local address to listen on.")] = "127.0.0.1",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Let ports of this machine lead to those of a pod, until you interrupt it."""
+    """Forward local ports to a pod until interrupted."""
     with SyncClient.connect() as client:
         found = find_pods(client, pod, Wanted(namespace))[0]
         task = client.task(found["metadata"]["uid"])
@@ -45,7 +45,9 @@ def port_forward(
 def _pair(typed: str) -> tuple[int, int]:
     here, _, there = typed.rpartition(":")
     if not there.isdecimal() or not (here or there).isdecimal():
-        raise InvalidInput(f"{typed!r} is not [HERE:]PORT", remedy="write 8080:80")
+        raise InvalidInput(
+            f"invalid port {typed!r}: expected [LOCAL_PORT:]PORT", remedy="write 8080:80"
+        )
     return int(here or there), int(there)
 
 
@@ -77,11 +79,11 @@ async def _serve(address: str, here: int, ports: PodPorts, there: int) -> None:
     with closing(server):
         port = server.sockets[0].getsockname()[1]
         say([f"Forwarding from {address}:{port} -> {there}"])
-        await asyncio.Future()  # `serve_forever` would not end while a client stays
+        await asyncio.Future()  # `serve_forever` would not exit while a client is connected
 
 
 async def _pour(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-    """Hand on all that comes; then say that there is no more."""
+    """Copy `source` to `target` until EOF, then half-close `target`."""
     try:
         while data := await source.read(PIECE_BYTES):
             target.write(data)

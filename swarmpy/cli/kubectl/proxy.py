@@ -1,4 +1,4 @@
-"""`kubectl proxy`: Kubernetes' API for programs of this machine."""
+"""`kubectl proxy`: serve the Kubernetes API on a local port."""
 
 from __future__ import annotations
 
@@ -15,10 +15,12 @@ app = verb()
 
 @app.command(cls=Verb)
 def proxy(
-    port: Annotated[int, typer.Option("--port", "-p", help="0: any that is free.")] = 8001,
+    port: Annotated[
+        int, typer.Option("--port", "-p", help="Port to listen on; 0 picks a free port.")
+    ] = 8001,
 ) -> None:
-    """Let kubectl itself, helm and programs speak with the swarm, until you interrupt it.
+    """Serve the Kubernetes API locally for kubectl, helm and other clients, until interrupted.
 
-    kubectl --server=http://127.0.0.1:8001 get pods
+    Example: kubectl --server=http://127.0.0.1:8001 get pods
     """
     serve_here(port, lambda where: say([f"Starting to serve on {where}"]))

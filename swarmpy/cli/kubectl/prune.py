@@ -1,5 +1,3 @@
-"""`kubectl apply --prune`: what manifests do not name any more goes."""
-
 from __future__ import annotations
 
 from swarmpy import SyncClient
@@ -15,11 +13,11 @@ PRUNED = (
     "configmap", "secret", "persistentvolumeclaim", "service", "ingress", "cronjob", "job", "pod",
     "replicationcontroller", "daemonset", "deployment", "replicaset", "statefulset",
 )  # fmt: skip
-"""Kinds whose objects go; others are shared by many.  Source: kubectl, pkg/util/prune."""
+"""Kinds that --prune deletes; other kinds are shared. Source: kubectl, pkg/util/prune."""
 
 
 def prune(client: SyncClient, applied: Asked, labels: str, *, dry: str) -> None:
-    """Remove what has these labels, in the namespaces of what was applied, and was not."""
+    """Delete objects that match `labels` but were not applied, in the applied namespaces."""
     kept = {(one.kind, one.name) for one in applied.objects}
     asked = [Target(find_kind(word)) for word in PRUNED]
     for namespace in applied.stacks:

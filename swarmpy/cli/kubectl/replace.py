@@ -1,4 +1,4 @@
-"""`kubectl replace`: the objects of manifests of Kubernetes, which must be there."""
+"""`kubectl replace`: replace existing objects from Kubernetes manifests."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ app = verb()
 @app.command(cls=Verb)
 @with_flags
 def replace(*, flags: ApplyFlags) -> None:
-    """Change the objects in manifests of Kubernetes; refuse when one of them is missing."""
+    """Replace resources from Kubernetes manifests. Fails if one does not exist."""
     ask(flags, APPLY_MODE_REPLACE)

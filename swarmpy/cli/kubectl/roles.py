@@ -1,5 +1,3 @@
-"""Writes the accounts, roles and bindings that `create KIND NAME` asks for by flags."""
-
 from __future__ import annotations
 
 from collections import defaultdict
@@ -21,33 +19,36 @@ KINDS = frozenset({"ServiceAccount", "Role", "ClusterRole", "RoleBinding", "Clus
 
 @dataclass(frozen=True, slots=True)
 class RoleFlags(ApplyFlags):
-    """What roles allow, and to whom."""
+    """Flags for creating roles, role bindings and tokens."""
 
     verbs: Annotated[
-        list[str] | None, typer.Option("--verb", metavar="get,list,...", help="Of a role.")
+        list[str] | None,
+        typer.Option("--verb", metavar="get,list,...", help="Verbs that a role allows."),
     ] = None
     resources: Annotated[
-        list[str] | None, typer.Option("--resource", metavar="pods,...", help="Of a role.")
+        list[str] | None,
+        typer.Option("--resource", metavar="pods,...", help="Resources that a role covers."),
     ] = None
     resource_names: Annotated[
-        list[str] | None, typer.Option("--resource-name", metavar="NAME", help="Only of these.")
+        list[str] | None,
+        typer.Option("--resource-name", metavar="NAME", help="Limit a role to these objects."),
     ] = None
-    role: Annotated[str, typer.Option(metavar="NAME", help="Of a rolebinding.")] = ""
+    role: Annotated[str, typer.Option(metavar="NAME", help="Role that a rolebinding grants.")] = ""
     cluster_role: Annotated[str, typer.Option("--clusterrole", metavar="NAME")] = ""
     service_accounts: Annotated[
         list[str] | None, typer.Option("--serviceaccount", metavar="NAMESPACE:NAME")
     ] = None
     groups: Annotated[list[str] | None, typer.Option("--group", metavar="NAME")] = None
     kubeconfig: Annotated[
-        bool, typer.Option("--kubeconfig", help="Print a token as a file for kubectl itself.")
+        bool, typer.Option("--kubeconfig", help="Print a token as a kubeconfig file.")
     ] = False
     duration: Annotated[
-        float, typer.Option(parser=duration_s, metavar="DURATION", help="Of a token.")
+        float, typer.Option(parser=duration_s, metavar="DURATION", help="Lifetime of a token.")
     ] = "1h"  # type: ignore[assignment]  # typer parses defaults as well
 
 
 def access_object(kind: str, name: str, flags: RoleFlags) -> Object:
-    """Return the object of one of KINDS. Raises InvalidInput."""
+    """Build an object of one of the RBAC_KINDS. Raises InvalidInput."""
     about: dict[str, Any] = {"kind": kind, "metadata": {"name": name}}
     if kind == "ServiceAccount":
         return {"apiVersion": "v1", **about}
@@ -55,12 +56,12 @@ def access_object(kind: str, name: str, flags: RoleFlags) -> Object:
     if kind.endswith("Role"):
         return {**about, "rules": _rules(flags)}
     if bool(flags.role) == bool(flags.cluster_role) or (flags.role and kind != "RoleBinding"):
-        raise InvalidInput("exactly one of --clusterrole and, for a rolebinding, --role is needed")
+        raise InvalidInput("expected either --clusterrole or, for a rolebinding, --role")
     subjects = [{"kind": "Group", "name": group} for group in flags.groups or ()]
     for typed in flags.service_accounts or ():
         namespace, colon, account = typed.partition(":")
         if not colon or not account:
-            raise InvalidInput(f"--serviceaccount {typed!r} is no NAMESPACE:NAME")
+            raise InvalidInput(f"invalid --serviceaccount {typed!r}: expected NAMESPACE:NAME")
         subjects.append({"kind": "ServiceAccount", "name": account, "namespace": namespace})
     role_kind, role = ("Role", flags.role) if flags.role else ("ClusterRole", flags.cluster_role)
     reference = {"apiGroup": ACCESS, "kind": role_kind, "name": role}
@@ -71,7 +72,7 @@ def _rules(flags: RoleFlags) -> list[Object]:
     """Return one rule for each API group."""
     verbs, typed = _split(flags.verbs), _split(flags.resources)
     if not verbs or not typed:
-        raise InvalidInput("--verb and --resource are needed: --verb=get,list --resource=pods")
+        raise InvalidInput("--verb and --resource are required: --verb=get,list --resource=pods")
     by_group: dict[str, list[str]] = defaultdict(list)
     for word in typed:
         resource, group = named_resource(word)

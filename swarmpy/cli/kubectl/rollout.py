@@ -1,4 +1,4 @@
-"""`kubectl rollout`: how an update stands, what there was before, and back to it."""
+"""`kubectl rollout`: show, pause, resume, restart and undo the rollouts of workloads."""
 
 from __future__ import annotations
 
@@ -29,21 +29,22 @@ from swarmpy.kubernetes.encode.kind import Kind
 from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.objects_pb2 import Revision
 
-app = noun("Updates of deployments, daemonsets and statefulsets.")
+app = noun("Manage the rollouts of deployments, daemonsets and statefulsets.")
 
 CHANGE_CAUSE = "kubernetes.io/change-cause"
-"""Annotation that says why, in place of what the swarm remembers."""
+"""Annotation that overrides the reason recorded with a revision."""
 ROLLED_OUT = frozenset({"Deployment", "DaemonSet", "StatefulSet"})
 
 
 def _each(client: SyncClient, targets: Sequence[str], wanted: Wanted) -> list[tuple[Kind, Object]]:
-    """Return what is meant. Raises InvalidInput where there are no updates of it."""
+    """Return the selected workloads. Raises InvalidInput for a kind that has no rollouts."""
     asked = read_targets(targets)
     found = matching(look(client, asked, wanted), asked, wanted)
     for kind, _ in found:
         if kind.name not in ROLLED_OUT:
             raise InvalidInput(
-                f"{kind.plural} have no rollouts", remedy="deployments, daemonsets, statefulsets do"
+                f"{kind.plural} have no rollouts",
+                remedy="name a deployment, daemonset or statefulset",
             )
     return found
 
@@ -52,14 +53,14 @@ def _each(client: SyncClient, targets: Sequence[str], wanted: Wanted) -> list[tu
 def status(
     targets: TargetsArgument,
     watch: Annotated[
-        bool, typer.Option("--watch/--no-watch", "-w", help="Until it is over.")
+        bool, typer.Option("--watch/--no-watch", "-w", help="Watch until the rollout finishes.")
     ] = True,
     timeout: Annotated[
         float, typer.Option(parser=duration_s, metavar="DURATION", help="How long to wait.")
     ] = DEFAULT_TIMEOUT,  # type: ignore[assignment]  # typer parses defaults as well
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Wait until every pod is of the newest template and ready; fail when that fails."""
+    """Wait until all pods are up to date and ready. Fails if the rollout fails."""
     with SyncClient.connect() as client:
         for kind, one in _each(client, targets, Wanted(namespace)):
             name, said = one["metadata"]["name"], ""
@@ -89,10 +90,10 @@ def _cause(row: Revision) -> str:
 @app.command("history", cls=Verb)
 def history(
     targets: TargetsArgument,
-    revision: Annotated[int, typer.Option(min=0, help="What this one was, whole.")] = 0,
+    revision: Annotated[int, typer.Option(min=0, help="Show the details of this revision.")] = 0,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """List what there is to return to, and why it came about."""
+    """List previous revisions and their change causes."""
     with SyncClient.connect() as client:
         for kind, one in _each(client, targets, Wanted(namespace)):
             name, uid = f"{kind.resource}/{one['metadata']['name']}", one["metadata"]["uid"]
@@ -113,15 +114,17 @@ def history(
 @app.command("undo", cls=Verb)
 def undo(
     targets: TargetsArgument,
-    to_revision: Annotated[int, typer.Option(min=0, help="0 is the one before.")] = 0,
+    to_revision: Annotated[
+        int, typer.Option(min=0, help="Revision to roll back to; 0 is the previous one.")
+    ] = 0,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Return to the revision before, or to another one."""
+    """Roll back to a previous revision."""
 
-    def back(client: SyncClient, uid: str) -> None:
+    def roll_back(client: SyncClient, uid: str) -> None:
         client.rollback(uid, revision=to_revision)
 
-    _do(targets, Wanted(namespace), back, "rolled back")
+    _do(targets, Wanted(namespace), roll_back, "rolled back")
 
 
 def _add(name: str, about: str, do: Callable[[SyncClient, str], object], done: str) -> None:
@@ -143,6 +146,6 @@ def _do(
             say([f"{kind.resource}/{one['metadata']['name']} {done}"])
 
 
-_add("pause", "Let no update go on until it is resumed.", SyncClient.pause, "paused")
-_add("resume", "Let updates go on.", SyncClient.resume, "resumed")
-_add("restart", "Replace every pod as an update does.", SyncClient.restart, "restarted")
+_add("pause", "Pause rollouts until they are resumed.", SyncClient.pause, "paused")
+_add("resume", "Resume paused rollouts.", SyncClient.resume, "resumed")
+_add("restart", "Replace all pods with a rolling update.", SyncClient.restart, "restarted")

@@ -1,5 +1,3 @@
-"""Writes the Services and Ingresses that `create` asks for by flags."""
-
 from __future__ import annotations
 
 import re
@@ -21,20 +19,20 @@ RULE = re.compile(r"([^/=]*)(/[^=]*)=([\w.-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?"
 
 @dataclass(frozen=True, slots=True)
 class RouteFlags(RoleFlags):
-    tcp: Annotated[Texts, many("PORT[:TARGET]", "Of a service.")] = none()
+    tcp: Annotated[Texts, many("PORT[:TARGET]", "TCP port of a service.")] = none()
     rule: Annotated[
-        Texts, many("HOST/PATH=SERVICE:PORT[,tls=SECRET]", "Of an ingress; PATH* is a prefix.")
+        Texts, many("HOST/PATH=SERVICE:PORT[,tls=SECRET]", "Ingress rule; PATH* matches a prefix.")
     ] = none()
-    ingress_class: Annotated[str, typer.Option("--class", help="Of an ingress.")] = ""
+    ingress_class: Annotated[str, typer.Option("--class", help="Ingress class.")] = ""
 
 
 def route_object(kind: str, words: Sequence[str], flags: RouteFlags) -> Object:
-    """Return the object of `service TYPE NAME` or `ingress NAME`. Raises InvalidInput."""
+    """Build the object for `service TYPE NAME` or `ingress NAME`. Raises InvalidInput."""
     return _service(words, flags) if kind == "Service" else _ingress(words, flags)
 
 
 def _service(words: Sequence[str], flags: RouteFlags) -> Object:
-    """It leads to pods whose label `app` is its name."""
+    """Build a Service that selects the pods labelled `app=NAME`."""
     kind, name = words if len(words) == 2 else ("", "")
     if kind not in TYPES or not flags.tcp:
         raise InvalidInput(

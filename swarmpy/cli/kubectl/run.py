@@ -1,4 +1,4 @@
-"""`kubectl run`: one pod of an image."""
+"""`kubectl run`: run an image in a single pod."""
 
 from __future__ import annotations
 
@@ -19,32 +19,37 @@ from swarmpy.pb.control_pb2 import ObjectName
 app = verb()
 
 START_S = 600.0
-"""How long an image may take to be there."""
+"""How long to wait for the pod to start, including the image pull."""
 
 
 @app.command(cls=Verb)
 @with_flags
 def run(  # noqa: PLR0913, PLR0917  one for each flag
     name: Annotated[str, typer.Argument(metavar="NAME")],
-    image: Annotated[str, typer.Option(help="What runs in it.")],
+    image: Annotated[str, typer.Option(help="Image to run.")],
     argv: Annotated[list[str] | None, typer.Argument(metavar="[-- ARGUMENT...]")] = None,
     is_command: Annotated[
-        bool, typer.Option("--command", help="They are the command itself, not its arguments.")
+        bool, typer.Option("--command", help="Use the arguments as the command, not as its args.")
     ] = False,
     env: Annotated[list[str] | None, typer.Option(metavar="NAME=VALUE")] = None,
-    port: Annotated[int, typer.Option(min=0, max=65535, help="Where it listens.")] = 0,
+    port: Annotated[
+        int, typer.Option(min=0, max=65535, help="Port that the container listens on.")
+    ] = 0,
     labels: Annotated[str, typer.Option("--labels", "-l", metavar="KEY=VALUE,...")] = "",
     restart: Annotated[str, typer.Option(metavar="Always|OnFailure|Never")] = "Always",
     interactive: StdinOption = False,
     tty: TtyOption = False,
     attached: Annotated[
-        bool, typer.Option("--attach", help="Show what it writes until it ends; -i does so, too.")
+        bool, typer.Option("--attach", help="Attach until the container exits. Implied by -i.")
     ] = False,
-    removed: Annotated[bool, typer.Option("--rm", help="Delete it when that has ended.")] = False,
+    removed: Annotated[bool, typer.Option("--rm", help="Delete the pod after it exits.")] = False,
     *,
     flags: MakingFlags,
 ) -> None:
-    """Run one pod, which nothing takes the place of: run -it --rm shell --image=busybox -- sh."""
+    """Run an image in a single pod that no workload manages.
+
+    Example: run -it --rm shell --image=busybox -- sh
+    """
     attached |= interactive
     if removed and not attached:
         raise InvalidInput("--rm should only be used for attached containers", remedy="add -i")

@@ -1,4 +1,4 @@
-"""`kubectl scale`: more or fewer pods."""
+"""`kubectl scale`: set the number of replicas of a workload."""
 
 from __future__ import annotations
 
@@ -26,20 +26,21 @@ app = verb()
 @app.command(cls=Verb)
 def scale(
     targets: TargetsArgument,
-    replicas: Annotated[int, typer.Option(min=0, help="How many shall run.")],
+    replicas: Annotated[int, typer.Option(min=0, help="Desired number of replicas.")],
     current_replicas: Annotated[
-        int, typer.Option(min=-1, help="Only if so many are asked for now.", show_default=False)
+        int,
+        typer.Option(min=-1, help="Only scale if the current size is this.", show_default=False),
     ] = -1,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Run so many pods of a deployment, replicaset, replicationcontroller or statefulset."""
+    """Set the size of a deployment, replicaset, replicationcontroller or statefulset."""
     asked, wanted = read_targets(targets), Wanted(namespace, selector)
     with SyncClient.connect() as client:
         picture = look(client, asked, wanted)
         for kind, one in matching(picture, asked, wanted):
             name, now = one["metadata"]["name"], one["spec"].get("replicas")
             if current_replicas not in {-1, now}:
-                raise Conflict(f"expected {current_replicas} replicas of {name}, there are {now}")
+                raise Conflict(f"expected {current_replicas} replicas of {name}, found {now}")
             client.scale(one["metadata"]["uid"], replicas)
             say([f"{kind.resource}/{name} scaled"])

@@ -1,4 +1,4 @@
-"""Options that most verbs have."""
+"""Flags and arguments that most verbs share."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ NamespaceOption = Annotated[
     str,
     typer.Option(
         "--namespace", "-n", metavar="NAME", envvar=NAMESPACE_VARIABLE,
-        help="A stack; default: of none.",
+        help="Namespace (stack). Objects outside any stack are in default.",
     ),
 ]  # fmt: skip
 SelectorOption = Annotated[
-    str, typer.Option("--selector", "-l", metavar="LABELS", help="Only those with these labels.")
+    str, typer.Option("--selector", "-l", metavar="LABELS", help="Label selector, such as app=web.")
 ]
 TargetsArgument = Annotated[
-    list[str], typer.Argument(metavar="KIND[/NAME]", help="And more NAMEs of one KIND.")
+    list[str],
+    typer.Argument(metavar="KIND[/NAME]", help="Resources: KIND, KIND NAME... or KIND/NAME..."),
 ]
 __all__ = [
     "DEFAULT_NAMESPACE",
@@ -34,6 +35,6 @@ __all__ = [
 
 
 def say_none_found(namespace: str) -> None:
-    """Say so in kubectl's words; without a namespace they were looked for in all."""
+    """Print kubectl's "No resources found" message. An empty namespace means all namespaces."""
     where = f" in {namespace} namespace" if namespace else ""
     typer.echo(f"No resources found{where}.", err=True)

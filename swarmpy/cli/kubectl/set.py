@@ -1,4 +1,4 @@
-"""`kubectl set`: one thing about the containers of a workload, or whom a Service selects."""
+"""`kubectl set`: change one setting of a workload's containers, or a Service's selector."""
 
 from __future__ import annotations
 
@@ -22,31 +22,31 @@ from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import Kind
 from swarmpy.kubernetes.encode.selectors import Wanted
 
-app = noun("Change one thing of workloads; their pods are replaced as by any update.")
+app = noun("Change one setting of a resource. Changing a workload starts a rollout.")
 
 ANY = "*"
 ContainersOption = Annotated[
-    str, typer.Option("--containers", "-c", metavar="NAME", help="Of this container; * is all.")
+    str, typer.Option("--containers", "-c", metavar="NAME", help="Container name; * selects all.")
 ]
 
 
 def split(words: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the words that name objects, and those after them: NAME=VALUE and NAME-."""
+    """Split arguments into object names and assignments (NAME=VALUE or NAME-)."""
     names = [word for word in words if "=" not in word and not word.endswith("-")]
     return names, [word for word in words if word not in names]
 
 
 def _containers(kind: Kind, one: Object, name: str) -> list[dict[str, Any]]:
-    """Return the containers of this name of what makes pods. Raises InvalidInput."""
+    """Return the containers in a pod template that match `name`. Raises InvalidInput."""
     spec = one["spec"].get("jobTemplate", one)["spec"]
     if "template" not in spec:
-        raise InvalidInput(f"{kind.plural} have no template of a pod")
+        raise InvalidInput(f"{kind.plural} have no pod template")
     within = spec["template"]["spec"]
     every = [*within.get("initContainers", ()), *within["containers"]]
     found = [one for one in every if name in {ANY, one["name"]}]
     if not found:
         there = ", ".join(one["name"] for one in every)
-        raise InvalidInput(f"unable to find container named {name!r}; there are {there}")
+        raise InvalidInput(f"unable to find container named {name!r}; the containers are {there}")
     return found
 
 
@@ -56,11 +56,14 @@ def image(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Give containers other images: set image deployment/web web=nginx:2."""
+    """Set container images.
+
+    Example: set image deployment/web web=nginx:2
+    """
     names, given = split(targets)
     images = pairs(given)
     if not images:
-        raise InvalidInput("expected CONTAINER=IMAGE", remedy="*=IMAGE is every container")
+        raise InvalidInput("expected CONTAINER=IMAGE", remedy="use *=IMAGE for all containers")
 
     def change(kind: Kind, one: Object) -> None:
         for name, wanted in images.items():
@@ -74,11 +77,16 @@ def image(
 def env(
     targets: TargetsArgument,
     containers: ContainersOption = ANY,
-    show: Annotated[bool, typer.Option("--list", help="Only say what there is.")] = False,
+    show: Annotated[
+        bool, typer.Option("--list", help="List the variables instead of changing them.")
+    ] = False,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Give containers variables, or take them away: set env deploy/web LEVEL=debug OLD-."""
+    """Set or remove environment variables.
+
+    Example: set env deploy/web LEVEL=debug OLD-
+    """
     names, given = split(targets)
     leaving = {word[:-1] for word in given if "=" not in word}
     wanted = pairs([word for word in given if "=" in word])
@@ -102,12 +110,16 @@ def env(
 @app.command("resources", cls=Verb)
 def resources(
     targets: TargetsArgument,
-    limits: Annotated[str, typer.Option(metavar="cpu=1,memory=512Mi", help="At most.")] = "",
-    requests: Annotated[str, typer.Option(metavar="cpu=1,memory=512Mi", help="Kept free.")] = "",
+    limits: Annotated[
+        str, typer.Option(metavar="cpu=1,memory=512Mi", help="Resource limits.")
+    ] = "",
+    requests: Annotated[
+        str, typer.Option(metavar="cpu=1,memory=512Mi", help="Resource requests.")
+    ] = "",
     containers: ContainersOption = ANY,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Say how much containers may use, and how much is kept free for them."""
+    """Set the resource limits and requests of containers."""
     if not (limits or requests):
         raise InvalidInput("expected --limits or --requests")
 
@@ -123,7 +135,10 @@ def resources(
 
 @app.command("selector", cls=Verb)
 def selector_(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPACE) -> None:
-    """Let a Service lead to other pods: set selector service web color=green."""
+    """Set the selector of a Service.
+
+    Example: set selector service web color=green
+    """
     names, given = split(targets)
     labels = pairs([one for word in given for one in word.split(",")])
 

@@ -1,4 +1,4 @@
-"""`kubectl taint`: what keeps pods off a node that do not tolerate it."""
+"""`kubectl taint`: add or remove node taints."""
 
 from __future__ import annotations
 
@@ -21,16 +21,21 @@ app = verb()
 def taint(
     words: Annotated[list[str], typer.Argument(metavar="nodes NODE... KEY=VALUE:EFFECT")],
     _overwrite: Annotated[
-        bool, typer.Option("--overwrite", help="A taint always takes the place of its like.")
+        bool, typer.Option("--overwrite", help="No effect: a matching taint is always replaced.")
     ] = False,
 ) -> None:
-    """Give nodes taints, or take them away: taint nodes alpha dedicated=db:NoSchedule old-."""
+    """Add or remove node taints.
+
+    Example: taint nodes alpha dedicated=db:NoSchedule old-
+    """
     nodes = [word for word in words if ":" not in word and not word.endswith("-")]
     if nodes[:1] and nodes[0] in {"node", "nodes", "no"}:
         nodes = nodes[1:]
     given = [word for word in words if ":" in word or word.endswith("-")]
     if not nodes or not given:
-        raise InvalidInput("expected nodes NODE... KEY=VALUE:EFFECT", remedy="KEY- takes one away")
+        raise InvalidInput(
+            "expected nodes NODE... KEY=VALUE:EFFECT", remedy="use KEY- to remove a taint"
+        )
     removed = [word.rstrip("-").partition(":")[0] for word in given if word.endswith("-")]
     added = [_taint(word) for word in given if not word.endswith("-")]
 
@@ -45,5 +50,7 @@ def _taint(typed: str) -> Taint:
     rest, _, effect = typed.rpartition(":")
     key, _, value = rest.partition("=")
     if effect not in EFFECTS or not key:
-        raise InvalidInput(f"{typed!r} is no taint; its effect is one of {', '.join(EFFECTS)}")
+        raise InvalidInput(
+            f"invalid taint {typed!r}: expected a key and one of the effects {', '.join(EFFECTS)}"
+        )
     return Taint(key=key, value=value, effect=EFFECTS[effect])

@@ -1,5 +1,3 @@
-"""What a verb is about, as people type it: `pods`, `pod a b`, `pod/a deploy/b`, `po,svc`, `all`."""
-
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -16,18 +14,18 @@ ALL = "all"
 class Target:
     kind: Kind
     names: tuple[str, ...] = ()
-    """None is every one."""
+    """Empty means all objects of the kind."""
 
 
 def read_targets(words: Sequence[str]) -> list[Target]:
-    """Return one target for each kind, or for each KIND/NAME. Raises InvalidInput."""
+    """Return one target per kind, or per KIND/NAME. Raises InvalidInput."""
     if any("/" in word for word in words):
         return [_one(word) for word in words]
     names = tuple(words[1:])
     found = [Target(kind, names) for word in words[0].split(",") for kind in _kinds(word)]
     if names and len(found) > 1:
         raise InvalidInput(
-            "names need one kind before them", remedy="write pod/a service/b for several"
+            "names must follow a single kind", remedy="for several kinds, write pod/a service/b"
         )
     return found
 
@@ -36,7 +34,8 @@ def _one(word: str) -> Target:
     kind, slash, name = word.partition("/")
     if not slash or not name:
         raise InvalidInput(
-            f"{word!r} is not KIND/NAME, and others here are", remedy="write all in the same way"
+            f"{word!r} is not in KIND/NAME form",
+            remedy="use that form for all arguments or for none",
         )
     return Target(find_kind(kind), (name,))
 

@@ -1,5 +1,3 @@
-"""Writes an object down for people: fields as words, one a line, what belongs together indented."""
-
 from __future__ import annotations
 
 import re
@@ -11,7 +9,7 @@ _WORD_BEGINS = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
 
 def told(fields: Mapping[str, Any], indent: str = "") -> Iterator[str]:
-    """Yield a line for each field that says something, and the lines of what is within it."""
+    """Yield one line per field, with nested fields indented, as `kubectl describe` does."""
     labels = {name: f"{label(name)}:" for name in fields}
     width = max((len(text) for text in labels.values()), default=0) + 2
     for name, value in fields.items():
@@ -29,7 +27,7 @@ def told(fields: Mapping[str, Any], indent: str = "") -> Iterator[str]:
 
 
 def label(name: str) -> str:
-    """Return "Ready Replicas" for readyReplicas; names that are no words of ours stay."""
+    """Return "Ready Replicas" for readyReplicas. Keys that are not identifiers are unchanged."""
     if not name.isidentifier():
         return name
     words = _WORD_BEGINS.sub(" ", name)
@@ -43,7 +41,7 @@ def _pairs(before: str, value: Mapping[str, str]) -> Iterator[str]:
 
 
 def _items(items: list[Mapping[str, Any]], indent: str) -> Iterator[str]:
-    """Yield each item under its name, or in one line where it is short."""
+    """Yield each item under its name, or on one line if it is short."""
     for item in items:
         plain = all(not isinstance(value, Mapping | list) for value in item.values())
         name = item.get("name", item.get("type"))

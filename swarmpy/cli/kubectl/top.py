@@ -1,4 +1,4 @@
-"""`kubectl top`: what pods and nodes use now."""
+"""`kubectl top`: display the CPU and memory usage of pods and nodes."""
 
 from __future__ import annotations
 
@@ -24,12 +24,14 @@ from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Wanted
 from swarmpy.pb.control_pb2 import TaskUse
 
-app = noun("What pods and nodes use now. It is measured when you ask, which takes some seconds.")
+app = noun("Display CPU and memory usage. It is measured on demand, which takes a few seconds.")
 
 NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="[NAME]", show_default=False)]
-SortOption = Annotated[str, typer.Option(metavar="cpu|memory", help="The most first.")]
+SortOption = Annotated[
+    str, typer.Option(metavar="cpu|memory", help="Sort by usage, highest first.")
+]
 Used = tuple[list[str], TaskUse]
-"""What stands first in a row, and what was used."""
+"""The leading cells of a row, and the measured usage."""
 ORDERS: dict[str, Callable[[Used], object]] = {
     "": lambda row: row[0],
     "cpu": lambda row: -row[1].nano_cpus,
@@ -42,13 +44,13 @@ ORDERS: dict[str, Callable[[Used], object]] = {
 def pods(
     names: NamesArgument = None,
     everywhere: Annotated[
-        bool, typer.Option("--all-namespaces", "-A", help="In every namespace.")
+        bool, typer.Option("--all-namespaces", "-A", help="List pods in all namespaces.")
     ] = False,
     sort_by: SortOption = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Say what each pod uses."""
+    """Display the resource usage of pods."""
     asked = [Target(find_kind("pod"), tuple(names or ()))]
     wanted = Wanted(None if everywhere else namespace, selector)
     with SyncClient.connect() as client:
@@ -71,7 +73,7 @@ def pods(
 @app.command("node", cls=Verb, hidden=True)
 @app.command("nodes", cls=Verb)
 def nodes(names: NamesArgument = None, sort_by: SortOption = "") -> None:
-    """Say what the pods of each node use, and how much of the node that is."""
+    """Display the total resource usage of each node's pods, and its share of the node."""
     with SyncClient.connect() as client:
         rows = [client.node(name) for name in names] if names else list(client.nodes().nodes)
         tasks = {task.id: task.node_id for task in client.tasks()}
@@ -97,8 +99,8 @@ def nodes(names: NamesArgument = None, sort_by: SortOption = "") -> None:
 
 def _in_order(rows: Iterable[Used], sort_by: str) -> list[Used]:
     if sort_by not in ORDERS:
-        raise InvalidInput(f"--sort-by {sort_by!r} is neither cpu nor memory")
-    return sorted(rows, key=ORDERS[sort_by])  # type: ignore[arg-type]  # each order has one type
+        raise InvalidInput(f"invalid --sort-by {sort_by!r}: expected cpu or memory")
+    return sorted(rows, key=ORDERS[sort_by])  # type: ignore[arg-type]  # each key has one type
 
 
 def _millicores(nano_cpus: int) -> str:

@@ -1,4 +1,4 @@
-"""`kubectl uncordon`: a node gets pods again."""
+"""`kubectl uncordon`: mark nodes as schedulable."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ def _uncordon(client: SyncClient, node: Node) -> str:
     return "uncordoned"
 
 
-app = node_verb("Let nodes get pods again.", _uncordon)
+app = node_verb("Mark nodes as schedulable.", _uncordon)

@@ -1,5 +1,3 @@
-"""Waits until the swarm is as a verb wants it. It watches; it never polls."""
-
 from __future__ import annotations
 
 import asyncio
@@ -19,7 +17,10 @@ def wait_until(
     timeout_s: float,
     what: str,
 ) -> None:
-    """Return once `is_so` of what is watched. Raises TimedOut, which names `what`."""
+    """Watch the tables, without polling, until `predicate` holds.
+
+    Raises TimedOut, with `description` in its message.
+    """
     client.run(_until(client.client, tables, is_so, timeout_s, what))
 
 
@@ -40,5 +41,5 @@ async def _until(
     except TimeoutError:
         raise TimedOut(
             f"timed out waiting for the condition: {what}",
-            remedy="it goes on without you; --timeout waits longer",
+            remedy="the operation continues in the background; use --timeout to wait longer",
         ) from None

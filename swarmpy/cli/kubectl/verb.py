@@ -1,7 +1,7 @@
-"""Makes the typer app of a verb, which reads flags as kubectl does.
+"""The command class for kubectl verbs, which parses flags as kubectl does.
 
-Go's flags may be written -o=json and --watch=true, which typer's may not; and what was copied
-out of a document may begin with a long dash in the place of two short ones.
+Go accepts -o=json and --watch=true, but typer does not. In addition, a command copied from a
+document may have a typographic dash in place of two hyphens.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 
 LONG_DASH = re.compile("^[\\u2010-\\u2015\\u2212](?=[a-z])")
 SWITCHED = {"true": True, "false": False, "client": True, "server": True, "none": False}
-"""The last three are of --dry-run."""
+"""Values that a boolean flag accepts. The last three belong to --dry-run."""
 SHORT_WITH_VALUE = re.compile(r"^(-[A-Za-z])=(.*)$", re.DOTALL)
 
 
@@ -41,8 +41,8 @@ HABITS = {
     "--validate": False,
     "-v": True,
 }
-"""What may be typed of habit where a verb has no use for it: it changes nothing here, or says what
-is done anyway. Flag -> whether a value follows it.
+"""kubectl flags that are accepted and ignored unless the verb defines them, because they have no
+effect here or request the default behaviour. Flag -> whether it takes a value.
 """
 
 
@@ -97,7 +97,7 @@ def _normalized(
     for typed in rest:
         arg = LONG_DASH.sub("--", typed)
         if arg != typed:
-            _warn(f"{typed} begins with a long dash; it is read as {arg}")
+            _warn(f"{typed} begins with a long dash; treating it as {arg}")
         name, equals, value = arg.partition("=")
         habit = arg if arg in HABITS else name
         if habit in HABITS and habit not in known:
@@ -128,5 +128,5 @@ def _switch(name: str, switch: Any, *, wanted: bool) -> list[str]:
 
 
 def verb() -> typer.Typer:
-    """Return an app that is one verb; its command is made with `cls=Verb`."""
+    """Return an app for a single verb. Register its command with `cls=Verb`."""
     return typer.Typer(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)

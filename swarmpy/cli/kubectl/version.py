@@ -1,4 +1,4 @@
-"""`kubectl version`: of this program, and of the managers."""
+"""`kubectl version`: print the client and server versions."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ app = verb()
 
 @app.command(cls=Verb)
 def version(
-    client: Annotated[bool, typer.Option("--client", help="Only of this program.")] = False,
+    client: Annotated[
+        bool, typer.Option("--client", help="Print only the client version.")
+    ] = False,
 ) -> None:
-    """Print the versions of this program and of the managers."""
+    """Print the client and server versions."""
     say([f"Client Version: v{__version__}"])
     if client:
         return

@@ -1,4 +1,4 @@
-"""`kubectl wait`: until objects are as asked."""
+"""`kubectl wait`: wait until objects meet a condition or are deleted."""
 
 from __future__ import annotations
 
@@ -44,9 +44,15 @@ def wait(
     ] = "30s",  # type: ignore[assignment]  # typer parses defaults as well
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
-    _every: Annotated[bool, typer.Option("--all", help="As without names.")] = False,
+    _every: Annotated[
+        bool,
+        typer.Option("--all", help="Select all resources of the kind (the default without names)."),
+    ] = False,
 ) -> None:
-    """Return when objects are gone, or are as asked: wait --for=condition=Ready pod/db-0."""
+    """Wait until resources meet a condition or are deleted.
+
+    Example: wait --for=condition=Ready pod/db-0
+    """
     asked, wanted = read_targets(targets), Wanted(namespace, selector)
     holds = _condition(condition)
     with SyncClient.connect() as client:
@@ -68,17 +74,17 @@ def wait(
 def _later(
     kind: Kind, uid: str, holds: Callable[[Object | None], bool]
 ) -> Callable[[Picture], bool]:
-    """Return what says whether the condition holds for one object in a later picture."""
+    """Return a predicate that checks the condition for one object in a snapshot."""
 
-    def is_so(now: Picture) -> bool:
+    def is_met(now: Picture) -> bool:
         objects = kind.objects(Swarm(now))
         return holds(next((one for one in objects if one["metadata"]["uid"] == uid), None))
 
-    return is_so
+    return is_met
 
 
 def _condition(typed: str) -> Callable[[Object | None], bool]:
-    """Return what says whether an object is as asked; None is one that is gone."""
+    """Parse --for into a predicate on an object. The object is None once it is deleted."""
     form, _, rest = typed.partition("=")
     path, closes, value = rest.partition("}")
     match form:
@@ -92,7 +98,9 @@ def _condition(typed: str) -> Callable[[Object | None], bool]:
         case "jsonpath" if closes:
             return lambda one: one is not None and _says(one, path + closes, value)
         case _:
-            raise InvalidInput(f"{typed!r} is no condition", remedy="--for=condition=Ready")
+            raise InvalidInput(
+                f"invalid condition {typed!r}", remedy="write, for example, --for=condition=Ready"
+            )
 
 
 def _has(one: Object, name: str, state: str) -> bool:
@@ -103,6 +111,6 @@ def _has(one: Object, name: str, state: str) -> bool:
 
 
 def _says(one: Object, template: str, value: str) -> bool:
-    """Say whether a path leads to this value; without one, to anything."""
+    """Return whether a JSONPath yields `value`, or any output if `value` is empty."""
     said = jsonpath.render(template, one)
     return said == value.removeprefix("=") if value else bool(said)

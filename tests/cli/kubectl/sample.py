@@ -1,4 +1,4 @@
-"""A small swarm at noon, with one of everything that kubectl can show."""
+"""A small sample swarm, at a fixed time, with an object of every kind that kubectl can show."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ MINUTE_MS = 60_000
 
 
 def sample_picture() -> Picture:
-    """Return what a watch would have said of the small swarm."""
+    """Return a snapshot of the sample swarm, as a watch would deliver it."""
     control = FakeControl()
     stock(control)
     picture = Picture()
@@ -80,7 +80,7 @@ def sample_picture() -> Picture:
 
 
 class Sample:
-    """Stores rows as old as is said."""
+    """Stores objects with a given age in minutes."""
 
     def __init__(self, control: FakeControl) -> None:
         self._control = control
@@ -113,7 +113,7 @@ class Sample:
 
 
 def stock(control: FakeControl) -> None:
-    """Fill the swarm."""
+    """Add the sample objects."""
     sample = Sample(control)
     _nodes(sample)
     shop = sample.put("stacks", Stack(name="shop"), 3000)

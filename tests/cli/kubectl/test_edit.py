@@ -1,4 +1,4 @@
-"""What is changed in an editor is changed in the swarm, and nothing else."""
+"""`kubectl edit` applies the changes made in the editor, and nothing else."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.client.specs import web
 
 
 @pytest.mark.parametrize(
-    ("editor", "said", "replicas"),
+    ("editor", "output", "replicas"),
     [
         ("sed -i 's/replicas: 2$/replicas: 4/'", "deployment.apps/web edited\n", 4),
         ("true", "Edit cancelled, no changes made.\n", 2),
@@ -24,18 +24,18 @@ def test_an_object_is_edited(
     control: FakeControl,
     monkeypatch: pytest.MonkeyPatch,
     editor: str,
-    said: str,
+    output: str,
     replicas: int,
 ) -> None:
     service = control.store_service(web("web", replicas=2))
     monkeypatch.setenv("KUBE_EDITOR", editor)
-    assert run("kubectl", "edit", "deploy", "web").stdout == said
+    assert run("kubectl", "edit", "deploy", "web").stdout == output
     row = control.rows["services"][service.id]
     assert row.spec.replicated.replicas == replicas
     assert row.spec.task.containers == service.spec.task.containers
 
 
-def test_what_cannot_be_applied_is_kept(
+def test_an_invalid_edit_is_saved_to_a_file(
     run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     control.store_service(web("web"))
@@ -43,4 +43,4 @@ def test_what_cannot_be_applied_is_kept(
     monkeypatch.setenv("KUBE_EDITOR", "sed -i s/containers:/contaners:/")
     done = run("kubectl", "edit", "deploy", "web")
     assert done.exit_code == 1
-    assert f"what you wrote is kept: {tmp_path}" in done.stderr
+    assert f"your changes were saved to {tmp_path}" in done.stderr

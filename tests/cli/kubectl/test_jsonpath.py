@@ -1,4 +1,4 @@
-r"""Examples of Kubernetes' "JSONPath Support", and what else people write."""
+"""The examples from Kubernetes' "JSONPath Support", and other common templates."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ VALUE = {
         ("name: {.items[0].metadata.name}", "name: a"),
     ],
 )
-def test_a_template_is_filled_in(template: str, text: str) -> None:
+def test_a_template_is_rendered(template: str, text: str) -> None:
     assert render(template, VALUE) == text
 
 
 @pytest.mark.parametrize("template", ["{.items[}", "{.items[?(x)]}", "{.a b}"])
-def test_what_is_no_template_is_refused(template: str) -> None:
+def test_an_invalid_template_is_rejected(template: str) -> None:
     with pytest.raises(InvalidInput):
         render(template, VALUE)

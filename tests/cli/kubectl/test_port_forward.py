@@ -1,4 +1,4 @@
-"""A local port leads through the managers to a port of a pod."""
+"""A local port is forwarded through the managers to a pod's port."""
 
 import asyncio
 import re
@@ -28,7 +28,7 @@ async def shout(reader, writer):
 
 @asynccontextmanager
 async def running_pod():
-    """Yield the swarm, a client of its leader, a task of b, and the task's server."""
+    """Yield the swarm, a client of its leader, a task in stack b, and the task's server."""
     async with tenants() as swarm, await asyncio.start_server(shout, "127.0.0.1", 0) as server:
         node = builders.node("w9")
         node.status.address = "127.0.0.1"

@@ -1,7 +1,7 @@
-"""What people type and see, as they would copy it from their terminals: sessions/*.txt.
+"""Replays the terminal transcripts in sessions/*.txt and compares the output.
 
-Where what is said was changed on purpose: SWARMPY_RECORD=1 pytest tests/cli/kubectl, and read what
-became different.
+After an intended output change, run `SWARMPY_RECORD=1 pytest tests/cli/kubectl` and review the
+diff.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ COMMAND = re.compile(r"^\$ kubectl (.*)\n", re.MULTILINE)
 
 
 def replayed(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
-    """Return a session with what is said now; one swarm serves its commands in turn."""
+    """Run a transcript's commands in order against one swarm, and return the new transcript."""
     control = FakeControl()
     stock(control)
     patch.setattr(time, "now_ms", lambda: NOON_MS)
@@ -43,7 +43,9 @@ def _said(command: str) -> str:
 
 
 @pytest.mark.parametrize("path", SESSIONS, ids=[path.stem for path in SESSIONS])
-def test_kubectl_says(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_output_matches_the_transcript(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     text = path.read_text()
     now = replayed(text, tmp_path, monkeypatch)
     if os.environ.get("SWARMPY_RECORD"):

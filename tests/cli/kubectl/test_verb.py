@@ -1,4 +1,4 @@
-"""Flags as Go reads them, and commands as documents spell them."""
+"""Flags are parsed as in Go, and commands copied from documents work."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.client.specs import web
 
 
 @pytest.fixture
-def stocked(run: Run, control: FakeControl) -> Run:
+def run_with_web(run: Run, control: FakeControl) -> Run:
     control.store_service(web("web", replicas=2))
     return run
 
@@ -32,18 +32,18 @@ def stocked(run: Run, control: FakeControl) -> Run:
     ],
     ids=" ".join,
 )
-def test_a_verb_is_written_in_many_ways(stocked: Run, words: list[str]) -> None:
-    said = stocked(*words)
+def test_equivalent_spellings_give_the_same_result(run_with_web: Run, words: list[str]) -> None:
+    said = run_with_web(*words)
     assert said.exit_code == 0, said.output
     assert said.stdout.count("pod/web-") == 2
 
 
-def test_a_long_dash_is_said_to_be_read_as_two_short_ones(stocked: Run) -> None:
-    assert "it is read as --output=name" in stocked("get", "pods", "—output=name").stderr
+def test_a_long_dash_is_treated_as_two_hyphens_with_a_warning(run_with_web: Run) -> None:
+    assert "treating it as --output=name" in run_with_web("get", "pods", "—output=name").stderr
 
 
-def test_what_a_command_inside_is_given_stays_as_it_is(stocked: Run) -> None:
-    said = stocked("kubectl", "exec", "deploy/web", "--", "x", "-o=a", "—b", "--c=true")
+def test_arguments_after_the_double_dash_are_unchanged(run_with_web: Run) -> None:
+    said = run_with_web("kubectl", "exec", "deploy/web", "--", "x", "-o=a", "—b", "--c=true")
     assert said.stdout == "x -o=a —b --c=true\n"
 
 
@@ -52,7 +52,7 @@ def test_what_a_command_inside_is_given_stays_as_it_is(stocked: Run) -> None:
     [["get", "pods", "--nonsense"], ["get", "pod", "none"], ["get"], ["nonsense"]],
     ids=" ".join,
 )
-def test_every_failure_ends_with_exit_code_1(run: Run, words: list[str]) -> None:
+def test_every_failure_exits_with_code_1(run: Run, words: list[str]) -> None:
     assert run("kubectl", *words).exit_code == 1
 
 

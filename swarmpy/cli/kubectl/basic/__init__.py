@@ -1,0 +1,1 @@
+"""kubectl verbs that create, read, edit and delete resources."""

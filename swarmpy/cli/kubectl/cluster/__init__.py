@@ -1,0 +1,1 @@
+"""kubectl verbs that manage nodes and report on the cluster."""

@@ -1,0 +1,1 @@
+"""kubectl verbs for troubleshooting: details, logs, permissions and access to containers."""

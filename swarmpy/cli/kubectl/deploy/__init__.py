@@ -1,0 +1,1 @@
+"""kubectl verbs that apply manifests and manage rollouts and scaling."""
