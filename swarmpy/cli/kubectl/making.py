@@ -9,11 +9,11 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.output import show_whole
-from swarmpy.cli.kubectl.scope import DEFAULT_NAMESPACE, NamespaceOption
+from swarmpy.cli.kubectl.scope import NamespaceOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import say
 from swarmpy.kubernetes.decode.load import load_objects, results
-from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE
 

@@ -117,9 +117,7 @@ class Api:
         if found is not None:
             return JSONResponse(found)
         if path == OLD_SCHEMA:
-            # resource *(answer) handler *(named) trusted_hosts *(whole) include_objects *(asked)
-            # query *(is_told_all) send_initial_events *(shown) payload *(one) obj _again(one)
-            # listing *(busy) message *(said) status *(call) connection Api._watched(now) current
+            # An empty schema disables client-side validation in kubectl.
             return Response(media_type=OLD_SCHEMA_TYPE)
         if path.startswith(metrics.PATH):
             return await self._measured(request, metrics.measured_place(path))

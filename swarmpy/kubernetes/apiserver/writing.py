@@ -178,12 +178,7 @@ class Writer:
             return self.asked
         try:
             return self._found(await look(self._client, self._place, "get"), made.name)
-        # RolloutAction _taken_turns _extract_rollout_actions _IN_BODY _POSITION_PREFIX RESTARTED
-        # RESTARTED_AT Writer.asked submitted Writer._place _resource Writer._found _find
-        # Writer._identified _parse_body *(place) resource *(said) obj Writer._check_identity(about)
-        # metadata _taken_turns(about) metadata *(what) field Writer._check_identity(found) actual
-        # *(meant) expected *(wrong) error *(one) warning *(made) applied *(turns) actions *(turn)
-        # action *(was) old_spec *(now) new_spec *(is_row) is_stored
+        # The new pod appears, and the old one is removed, a moment later.
         except (NotFound, Ambiguous):
             return self.asked
 
