@@ -65,7 +65,12 @@ REASONS = {
 class Verbs(LazyGroup):
     """The kubectl command group. As in kubectl, errors exit with code 1, or 2 for `diff`."""
 
-    packages = ("swarmpy.cli.kubectl",)
+    packages = (
+        "swarmpy.cli.kubectl.basic",
+        "swarmpy.cli.kubectl.deploy",
+        "swarmpy.cli.kubectl.cluster",
+        "swarmpy.cli.kubectl.debug",
+    )
     about = VERBS
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
