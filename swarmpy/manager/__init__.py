@@ -1,1 +1,1 @@
-"""Who decides: the parts that run on managers, most of them on the leading one."""
+"""The control plane: code that runs on managers, most of it only on the leader."""

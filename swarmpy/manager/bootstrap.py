@@ -1,4 +1,4 @@
-"""Makes a new swarm: its Cluster row and its first Node, in one transaction."""
+"""Creates a new swarm: its Cluster object and its first Node, in one transaction."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DEFAULT_SPEC = ClusterSpec(
 )
 
 
-async def bootstrap_cluster(  # noqa: PLR0913  what a swarm begins with
+async def bootstrap_cluster(  # noqa: PLR0913  the initial cluster state
     store: Store,
     authority: Authority,
     *,
@@ -36,19 +36,19 @@ async def bootstrap_cluster(  # noqa: PLR0913  what a swarm begins with
     unlock_key: bytes = b"",
     settings: ClusterSpec | None = None,
 ) -> None:
-    """Write what a swarm begins with. Its only member must lead already.
+    """Write the initial state of a swarm. Its only member must already be the leader.
 
-    `hello` is what the first node says of itself; its `manager` must be set. With an
-    `unlock_key` autolock is on.
+    `hello` describes the first node, and its `manager` field must be set. An `unlock_key` enables
+    autolock.
 
     Raises:
-        WrongState: there is a swarm in this store.
-        Unavailable: as every write.
+        WrongState: the store already holds a swarm.
+        Unavailable: as for any write.
     """
     assert hello.HasField("manager"), "the first node is a manager"
     if len(store.view.clusters):
         raise WrongState(
-            "this node belongs to a swarm already", remedy="swarmpy leave --force first"
+            "this node already belongs to a swarm", remedy="run swarmpy leave --force first"
         )
     cluster = Cluster(
         id=cluster_id,
@@ -66,7 +66,9 @@ async def bootstrap_cluster(  # noqa: PLR0913  what a swarm begins with
         spec=NodeSpec(role=NODE_ROLE_MANAGER, availability=AVAILABILITY_ACTIVE),
         description=hello.description,
         status=NodeStatus(
-            state=NODE_STATE_UNKNOWN, message="its agent has not called yet", address=hello.address
+            state=NODE_STATE_UNKNOWN,
+            message="waiting for the agent to connect",
+            address=hello.address,
         ),
         role=NODE_ROLE_MANAGER,
         manager=hello.manager,

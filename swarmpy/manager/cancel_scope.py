@@ -1,4 +1,4 @@
-"""Ends work from outside, with an error that says why: streams whose ground is gone."""
+"""Cancel scopes: abort a block with a given error, for example on loss of leadership."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from swarmpy.task_group import TaskGroup
 
 
 class Leash:
-    """Held around a block; whoever pulls it ends the block with an error.
+    """Wraps a block so that another task can abort it with an error.
 
-    `asyncio.timeout` does the cancelling, so a cancellation that comes from elsewhere at the
-    same moment is not swallowed.
+    Cancellation uses `asyncio.timeout`, so an unrelated cancellation that arrives at the same time
+    is not swallowed.
     """
 
     def __init__(self) -> None:
@@ -23,7 +23,7 @@ class Leash:
         self._timeout: asyncio.Timeout | None = None
 
     def pull(self, error: SwarmPyError) -> None:
-        """End the block with `error`, now or as soon as it begins. The first pull counts."""
+        """Abort the block with `error`, now or when it is entered. The first error wins."""
         if self._error is not None:
             return
         self._error = error
@@ -32,7 +32,7 @@ class Leash:
 
     @asynccontextmanager
     async def held(self) -> AsyncIterator[None]:
-        """Run the block until it is done or the leash is pulled."""
+        """Run the block until it finishes or the scope is cancelled."""
         if self._error is not None:
             raise self._error
         self._timeout = asyncio.timeout(None)
@@ -47,20 +47,20 @@ class Leash:
             self._timeout = None
 
     def _reason(self) -> SwarmPyError:
-        assert self._error is not None, "only a pull lets it expire"
+        assert self._error is not None, "the timeout expires only on cancellation"
         return self._error
 
 
 class Leashes:
-    """All leashes of one ground: pull them together when it goes."""
+    """A set of cancel scopes that are cancelled together."""
 
     def __init__(self) -> None:
-        self._held: dict[Leash, None] = {}  # not a set: a seed replays the order
+        self._held: dict[Leash, None] = {}  # not a set: simulations need a deterministic order
         self._error: SwarmPyError | None = None
 
     @contextmanager
     def added(self, leash: Leash) -> Iterator[Leash]:
-        """Count `leash` in for the length of a block."""
+        """Add a scope to the group for the duration of the block."""
         if self._error is not None:
             leash.pull(self._error)
         self._held[leash] = None
@@ -71,24 +71,24 @@ class Leashes:
 
     @asynccontextmanager
     async def held(self) -> AsyncIterator[None]:
-        """Run a block on a leash of its own."""
+        """Run a block in a new scope that belongs to the group."""
         with self.added(Leash()) as leash:
             async with leash.held():
                 yield
 
     def pull(self, error: SwarmPyError) -> None:
-        """End every block, and every later one as it begins."""
+        """Abort every running block, and every later block when it is entered."""
         self._error = error
         for leash in self._held:
             leash.pull(error)
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
-    """Run all of them until one returns or fails, then cancel the others.
+    """Run the coroutines until one returns or fails, then cancel the others.
 
     Raises:
-        SwarmPyError: the first that one of them raised, as it is. Anything else is a bug and
-            comes in an ExceptionGroup.
+        SwarmPyError: the first one raised, unwrapped. Any other exception is a bug and is raised in
+            an ExceptionGroup.
     """
     ended = asyncio.Event()
     errors: list[SwarmPyError] = []

@@ -1,6 +1,6 @@
-"""One manager's seat in the swarm: what its handlers and duties all work with.
+"""The dependencies that all handlers and background tasks of a manager share, and its write path.
 
-Writes that are agreed on together, as long as none of them reads what another one changes.
+Writes commit concurrently as long as none of them reads what another one changes.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ T = TypeVar("T")
 
 @dataclass(eq=False, frozen=True, slots=True)
 class UnderWay:
-    """A write that was proposed, and where it changes the store."""
+    """A proposed write that has not finished, and the parts of the store that it changes."""
 
     places: Sequence[Places]
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class Writes:
-    """Decides one write after the other, in the order of the calls."""
+    """Runs write functions one at a time, in call order, and commits their results concurrently."""
 
     def __init__(self) -> None:
         self._deciding = asyncio.Lock()
         self._under_way: set[UnderWay] = set()
 
     async def write(self, store: Store, decide: Callable[[Editor], T]) -> T:
-        """Commit what `decide` writes and return what it returned. Raises as `Store.update`."""
+        """Commit what `decide` writes and return its result. Raises as `Store.update`."""
         async with self._deciding:
             tx, result = await self._decide(store, decide)
             write = UnderWay(tx.places())
@@ -58,7 +58,7 @@ class Writes:
         return result
 
     async def _decide(self, store: Store, decide: Callable[[Editor], T]) -> tuple[Editor, T]:
-        """Decide anew until nothing that was read is about to change; so it is with a refusal."""
+        """Run `decide` again until no pending write changes what it read, even if it raised."""
         while True:
             view = NotedView(store.view)
             tx = Editor(view)
@@ -79,21 +79,21 @@ class Writes:
 
 HEARTBEAT_S = 2.0
 TRIES = 10
-"""How often a write is decided anew because what it was decided on had changed."""
+"""Attempts for a write that fails with Conflict because the data it read has changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """The store, this manager's place in the quorum, and the sources of time and chance."""
+    """The store, this manager's Raft member, and the sources of time, ids and randomness."""
 
     store: Store
     consensus: Consensus
     clock: Clock
     ids: IdSource
     rng: random.Random
-    """Secrets of tokens come from it: in production a `random.SystemRandom`."""
+    """Generates token secrets, so it must be a `random.SystemRandom` in production."""
     neighbours: Neighbours
-    """What this node's gossip says; a hint, never the truth."""
+    """This node's view of gossip membership. It is a hint and is never authoritative."""
     settings: ManagerSettings = field(default_factory=ManagerSettings)
     images: ImageResolver | None = None
     """None on a node without a container engine."""
@@ -111,7 +111,7 @@ class Seat:
 
     @property
     def heartbeat_s(self) -> float:
-        """Seconds between an agent's heartbeats. Raises NotFound before there is a swarm."""
+        """Seconds between an agent's heartbeats. Raises NotFound before bootstrap."""
         return self.store.view.cluster.spec.heartbeat_s or HEARTBEAT_S
 
     @property
@@ -125,7 +125,7 @@ class Seat:
             self.audit.record(entry)
 
     def require_lead(self) -> None:
-        """Raise NotLeader, naming whom to ask, unless this manager leads."""
+        """Raise NotLeader, with the leader's address, unless this manager is the leader."""
         if not self.leads:
             raise self.not_leader()
 
@@ -133,44 +133,44 @@ class Seat:
         return NotLeader.ask(self.leader_address())
 
     def leader_address(self) -> str:
-        """Return the leader's API address, or "" while it is not known."""
+        """Return the leader's API address, or "" if it is unknown."""
         leader = self.store.view.nodes.find(self.consensus.leadership.leader_id or "")
         return leader.manager.api_address if leader is not None else ""
 
     def managers(self) -> list[Node]:
-        """Return the nodes that are managers now: the leader first, then this one."""
+        """Return the current manager nodes: the leader first, then this node."""
         first = (self.consensus.leadership.leader_id, self.node_id)
         managers = self.store.view.nodes.by("manager", "yes")
         return sorted(managers, key=lambda node: [node.id != one for one in first])
 
     def api_addresses(self) -> list[str]:
-        """Return where the managers serve gRPC, the leader's first."""
+        """Return the managers' gRPC addresses, the leader's first."""
         return [node.manager.api_address for node in self.managers()]
 
     def authority(self) -> Authority:
-        """Return the swarm's certificate authority. Raises NotFound before there is a swarm."""
+        """Return the cluster CA. Raises NotFound before bootstrap."""
         cluster = self.store.view.cluster
         return Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
 
     async def read(self) -> View:
-        """Return the view once it holds every acknowledged write. Raises NotLeader."""
+        """Return the view once it includes every acknowledged write. Raises NotLeader."""
         await self.consensus.read_barrier()
         return self.store.view
 
     async def dry_run(self, decide: Callable[[Editor], T]) -> T:
-        """Return what `write` would return, or raise what it would refuse; commit nothing."""
+        """Return or raise what `write` would, without committing anything."""
         return admit(Editor(await self.read()), decide)
 
     async def write(self, decide: Callable[[Editor], T]) -> T:
-        """Commit what `decide` writes and return what it returned.
+        """Commit what `decide` writes and return its result.
 
-        A name that `decide` saw free is still free when its row is made: see manager/context.py.
-        What `decide` raises goes through, and nothing is written.
+        Writes are serializable: a name that `decide` found unused is still unused when the object
+        is created. If `decide` raises, the error propagates and nothing is written.
 
         Raises:
-            PermissionDenied: the caller may not write this: see manager/authorization/.
+            PermissionDenied: admission control rejected the write; see manager/auth/admission.py.
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
-            Conflict: what it was decided on changed ten times over.
+            Conflict: the data that `decide` read changed during each of ten attempts.
         """
 
         def decide_as_leader(tx: Editor) -> T:

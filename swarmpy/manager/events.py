@@ -1,4 +1,4 @@
-"""Records, for people, that something happened."""
+"""Records events about nodes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.store.transaction import Editor
 def tell_of_node(
     seat: Seat, tx: Editor, node: Node, reason: str, message: str, *, warning: bool = False
 ) -> None:
-    """Add an event about a node to a transaction. `reason` is one CamelCase word."""
+    """Add a node event to a transaction. `reason` is one CamelCase word."""
     event = Event(
         level=EVENT_LEVEL_WARNING if warning else EVENT_LEVEL_NORMAL,
         kind="node",
@@ -25,5 +25,5 @@ def tell_of_node(
 
 
 def name_of(node: Node) -> str:
-    """Return what people call a node: its hostname, or its id before it said one."""
+    """Return a node's hostname, or its id if it has not reported one yet."""
     return node.description.hostname or node.id

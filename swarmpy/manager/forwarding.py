@@ -1,13 +1,13 @@
-"""Lets any manager answer the control API: one that does not lead asks the leader.
+"""Lets any manager serve the control API: a follower forwards calls to the leader.
 
-    caller ──> follower ──(bytes as they came, marked)──> leader
+    caller ──> follower ──(the same bytes, plus a forwarded-by header)──> leader
                   └ waits up to 5 s while there is no leader
 
-The mark makes loops impossible: a manager that is asked with it never forwards. Callers are
-let in before anything is forwarded, because the leader sees the follower's certificate.
+The header prevents loops: a manager never forwards a call that carries it. Callers are checked
+before forwarding, because the leader sees only the follower's certificate.
 
-A forwarded call is abandoned when Raft has given up on its leader and no longer hears from it.
-A frozen leader keeps its connections open, so the call would otherwise wait for its deadline.
+A forwarded call is abandoned when Raft has deposed its leader and cannot reach it. A frozen leader
+keeps its connections open, so the call would otherwise wait for its deadline.
 """
 
 from __future__ import annotations
@@ -42,23 +42,23 @@ from swarmpy.rpc.peer import Peer
 
 FORWARDED = "swarmpy-forwarded-by"
 FOR_ACCOUNT = "swarmpy-for-account"
-"""For whom a call is made. Only those who may do everything are believed: other managers, which
-forward it, and whoever opens this one's socket. What accounts may do, and see, is up to the leader.
+"""The account on whose behalf a call is made. It is trusted only from callers with full access:
+forwarding managers and users of the local socket. The leader authorizes the account.
 """
 AUDITED = "swarmpy-audited"
 """Set by a follower that records the call in its own audit log."""
 HERE = ""
-"""Stands for this manager where an address of the leader is expected."""
+"""The value of the leader's address when this manager is the leader."""
 RETRY_S = 0.05
 CONNECT_S = 1.0
-"""How long a leader may take to be connected to."""
+"""Timeout for connecting to the leader."""
 LOST_CHECK_S = 0.25
 LOST_CHECKS = 4
-"""Consecutive checks that must find the leader deposed and silent before a call is abandoned."""
+"""Consecutive checks that must find the leader deposed and unreachable to abandon a call."""
 
 
 class ControlGate:
-    """Decides, call by call, who answers."""
+    """Serves each control API call locally or forwards it to the leader."""
 
     def __init__(
         self,
@@ -67,22 +67,24 @@ class ControlGate:
         ground: Callable[[], Ground],
         peer_of: Callable[[Context], Peer],
     ) -> None:
-        """`ground` raises NotLeader unless this manager leads."""
+        """`leadership_scope` raises NotLeader unless this manager is the leader."""
         self._seat = seat
         self._transport = transport
         self._ground = ground
         self._peer_of = peer_of
         self._channels: dict[tuple[str, int], grpc.aio.Channel] = {}
-        """By address and identity: a channel keeps the certificates that it was made with."""
+        """Keyed by address and identity version, because a channel keeps its initial
+        certificates.
+        """
 
     async def close(self) -> None:
-        """Drop the channels to other managers."""
+        """Close the channels to other managers."""
         for channel in self._channels.values():
             await channel.close(None)
         self._channels.clear()
 
     def behaviour_of(self, method: Method) -> Behaviour:
-        """Return what gRPC calls for `method`."""
+        """Return the gRPC behaviour for `method`."""
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
             with call_warnings.sent_to_caller(context):
@@ -91,14 +93,14 @@ class ControlGate:
         return behaviour
 
     async def _answer(self, method: Method, request: Any, context: Context) -> bytes | None:
-        """Answer, here or there; again when leadership moved before anything was done."""
+        """Serve or forward a call. Retry if leadership changed before the call had any effect."""
         caller, peer = Caller(context), self._peer_of(context)
         said = dict(context.invocation_metadata() or ())
         may_forward = FORWARDED not in said
         give_up_at = self._seat.clock.monotonic() + self._seat.settings.leader_wait_s
         while True:
             leader = await self._leader(give_up_at, may_forward=may_forward)
-            # Not sooner: a manager that has just started knows nobody yet.
+            # Check only now: a manager that has just started has no nodes in its store yet.
             require_control(self._seat.store.view, peer)
             account_id = peer.account_id
             if peer.is_manager:
@@ -147,11 +149,11 @@ class ControlGate:
             raise
 
     async def _leader(self, give_up_at: float, *, may_forward: bool) -> str:
-        """Return the leader's address, or HERE; wait while there is none.
+        """Return the leader's address, or LOCAL. Wait while there is no leader.
 
         Raises:
-            NoLeader: there was none in time.
-            NotLeader: another manager leads, and this call was forwarded already.
+            NoLeader: no leader was elected in time.
+            NotLeader: another manager is the leader, and the call was already forwarded.
         """
         seat = self._seat
         while True:
@@ -170,7 +172,7 @@ class ControlGate:
                 if up > len(members) // 2:
                     error.remedy = (
                         "try again; if it persists, free disk space on the managers: "
-                        "one whose disk is full cannot vote"
+                        "a manager with a full disk cannot vote"
                     )
                 raise error
             await seat.clock.sleep(RETRY_S)
@@ -209,13 +211,13 @@ class ControlGate:
             await until_first_ends(relay(), self._until_lost(method, leader_id))
         finally:
             call.cancel()
-        if not results:  # the channel was closed, which cancels its calls: this manager stops
+        if not results:  # this manager is stopping: closing the channel cancelled the call
             raise self._leader_gone(method)
         return results[0]
 
     async def _until_lost(self, method: Method, leader_id: str | None) -> None:
-        """Raise once the leader is deposed and silent. A deposed leader that is still heard ends
-        the call itself, and knows whether a write was applied.
+        """Raise once the leader is deposed and unreachable. A deposed leader that is still
+        reachable ends the call itself, and can report whether a write was applied.
         """
         consensus, failed = self._seat.consensus, 0
         while failed < LOST_CHECKS:
@@ -227,10 +229,10 @@ class ControlGate:
         raise self._leader_gone(method)
 
     async def _multicallable(self, method: Method, leader: str) -> Callable[..., Any]:
-        """Return what calls `method` at the leader.
+        """Return the gRPC multicallable for `method` on the leader.
 
         Raises:
-            NotLeader: nobody answers there, so nothing was sent: it may not lead any more.
+            NotLeader: the connection failed, so nothing was sent. The leader may have changed.
         """
         key = leader, self._transport.identity_version
         if key not in self._channels:
@@ -256,7 +258,9 @@ class ControlGate:
         raise self._seat.not_leader()
 
     def _meaning(self, method: Method, error: grpc.aio.AioRpcError) -> SwarmPyError:
-        """Say what a failed forwarding means: a broken connection leaves writes in doubt."""
+        """Translate a forwarding failure. After a broken connection a write's outcome is
+        unknown.
+        """
         is_broken = error.code() == grpc.StatusCode.UNAVAILABLE or not method.only_reads
         if is_broken and leaves_outcome_open(error):
             return self._leader_gone(method)
@@ -266,6 +270,6 @@ class ControlGate:
         if method.only_reads:
             return NotLeader.ask(self._seat.leader_address())
         return OutcomeUnknown(
-            f"the leader went away during {method.name}: it may have happened",
-            remedy="look at what is there, and repeat the command if it is missing",
+            f"lost the leader during {method.name}: the operation may have been applied",
+            remedy="check the current state, and repeat the command if it had no effect",
         )

@@ -1,6 +1,6 @@
-"""What a manager has in hand only while it leads. The next leader begins without any of it.
+"""State and background tasks that exist only while this manager is the leader.
 
-Everything here is rebuilt from the store and from what agents say, so nothing is handed over.
+A new leader rebuilds all of it from the store and from agent reports, so nothing is handed over.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ LOOPS: tuple[type[ControlLoop], ...] = (*PLACEMENT_LOOPS, *ORCHESTRATION_LOOPS, 
 
 
 class Lead:
-    """The sessions, the brokers, and every duty, for one time of leading."""
+    """The sessions, brokers and background tasks of one leadership term."""
 
     def __init__(self, seat: Seat, loops: tuple[type[ControlLoop], ...] = LOOPS) -> None:
         self._seat = seat
@@ -50,17 +50,17 @@ class Lead:
         self.ingress = IngressBroker(seat, self.roster)
 
     def held(self) -> AbstractAsyncContextManager[None]:
-        """Give a block that ends with NotLeader when this time of leading ends."""
+        """Return a scope that aborts its block with NotLeader when leadership ends."""
         return self._leashes.held()
 
     async def run(self) -> None:
-        """Do every duty until cancelled; one that fails ends all of them."""
+        """Run every background task until cancelled. If one fails, all are cancelled."""
         seat = self._seat
         async with TaskGroup() as duties:
             for loop in self._loops:
                 control_loop = loop(seat.store, seat.clock, seat.ids)
                 duties.create_task(control_loop.run(), name=loop.__name__)
-            duties.create_task(self.roster.run(), name="roster")
+            duties.create_task(self.roster.run(), name="sessions")
             duties.create_task(self.statuses.run(), name="statuses")
             duties.create_task(self.liveness.run(), name="liveness")
             duties.create_task(QuorumDuty(seat).run(), name="quorum")
@@ -72,5 +72,5 @@ class Lead:
             duties.create_task(AcmeCertificates(seat).run(), name="acme certificates")
 
     def end(self) -> None:
-        """End every call that was answered from here."""
+        """Abort every stream that depends on this leadership term."""
         self._leashes.pull(self._seat.not_leader())

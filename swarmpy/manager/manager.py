@@ -1,8 +1,8 @@
-"""One manager: it serves its gRPC services, and while it leads, every duty of the swarm.
+"""A manager: serves the gRPC services and, while it is the leader, runs the background tasks.
 
-leadership gained ──> Lead.run(): one TaskGroup of loops, sessions, liveness, quorum
-leadership lost   ──> all of it cancelled; calls that stand on it end with NotLeader
-a duty fails      ──> the same, and the lead is handed to another manager
+leadership gained ──> LeaderState.run(): one TaskGroup for controllers, sessions and the rest
+leadership lost   ──> the group is cancelled, and streams end with NotLeader
+a task fails      ──> the same, and leadership is transferred to another manager
 """
 
 from __future__ import annotations
@@ -55,9 +55,9 @@ RETRY_MAX_S = 30.0
 
 
 class Manager:
-    """`register` on every gRPC server of the node, then `run` in a task of the node's own."""
+    """Call `register` for each gRPC server of the node, then `run` in a task that the node owns."""
 
-    def __init__(  # noqa: PLR0913  everything a manager touches, handed over once
+    def __init__(  # noqa: PLR0913  all dependencies are injected
         self,
         *,
         store: Store,
@@ -74,8 +74,8 @@ class Manager:
         images: ImageResolver | None = None,
         audit: AuditLog | None = None,
     ) -> None:
-        """`rng` makes the secrets of join tokens: in production a `random.SystemRandom`.
-        `at_home` is for a cluster port that another loop serves.
+        """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
+        `on_store_loop` is needed when another event loop serves the cluster port.
         """
         settings = settings or ManagerSettings()
         self._seat = Seat(store, consensus, clock, ids, rng, neighbours, settings, images, audit)
@@ -107,13 +107,13 @@ class Manager:
         self._seat.record(entry)
 
     def lead(self) -> Lead:
-        """Return what this manager holds as the leader. Raises NotLeader."""
+        """Return the leader-only state. Raises NotLeader."""
         if self._held is None or not self._seat.leads:
             raise self._seat.not_leader()
         return self._held
 
     async def run(self) -> None:
-        """Lead whenever this manager is the leader, until cancelled."""
+        """Run the leader's tasks whenever this manager is the leader, until cancelled."""
         try:
             async with TaskGroup() as group:
                 leading: asyncio.Task[None] | None = None
@@ -135,11 +135,11 @@ class Manager:
             await self._gate.close()
 
     async def _lead(self, term: int) -> None:
-        """Do the leader's duties; begin again, after a pause, when one of them fails and
-        nobody else takes over.
+        """Run the leader's tasks. If one fails and no other manager takes over, restart them after
+        a backoff.
 
-        A duty that fails while all are cancelled hides the cancellation: its TaskGroup tells
-        of the failure alone. So what counts is whether this manager shall lead.
+        A task that fails during cancellation hides the cancellation, because its TaskGroup raises
+        only the failure. The loop therefore checks `_should_lead` instead.
         """
         pause_s = RETRY_FIRST_S
         while True:
@@ -152,19 +152,19 @@ class Manager:
             pause_s = min(2 * pause_s, RETRY_MAX_S)
 
     async def _lead_once(self) -> None:
-        """Return only when a duty has failed."""
+        """Run the leader's tasks. Returns only when one of them has failed."""
         await self._seat.store.until(lambda view: len(view.clusters) > 0, ("clusters",))
         lead = Lead(self._seat, self._loops)
         self._held = lead
         try:
             await lead.run()
-        except Exception:  # whatever ails a duty here, another manager may be well
+        except Exception:  # whatever the cause, another manager may not be affected
             if self._seat.leads:
-                log.exception("leader_duty_failed", node=self._seat.node_id)
+                log.exception("leader_task_failed", node=self._seat.node_id)
         finally:
             self._held = None
             lead.end()
-            log.info("leading_ended", node=self._seat.node_id)
+            log.info("leadership_ended", node=self._seat.node_id)
 
     async def _hand_over(self) -> None:
         try:
@@ -173,11 +173,11 @@ class Manager:
             log.warning("leadership_not_handed_over", error=str(error))
 
     def _for_clients(self, method: Method) -> Behaviour:
-        """Return what gRPC calls for a method of the control API."""
+        """Return the gRPC behaviour for a control API method."""
         return audited(self._seat, method, self._gate.behaviour_of(method), self._who_calls)
 
     def _for_managers(self, method: Method) -> Behaviour:
-        """Return what gRPC calls for a unary method that every manager answers itself."""
+        """Return the gRPC behaviour for a unary method that each manager serves locally."""
 
         async def behaviour(request: bytes, context: Context) -> bytes:
             peer = self._who_calls(context)
@@ -191,7 +191,7 @@ class Manager:
         return behaviour
 
     def _for_nodes(self, method: Method) -> Behaviour:
-        """Return what gRPC calls for a method of the dispatcher: only the leader answers."""
+        """Return the gRPC behaviour for a dispatcher method, which only the leader serves."""
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
             peer = self._who_calls(context)

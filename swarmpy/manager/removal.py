@@ -1,4 +1,4 @@
-"""What a swarm does about a node that it removes: gossip does not hear it, and gets new keys."""
+"""Excludes a removed node from gossip and triggers a rotation of the gossip keys."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ from swarmpy.core.cluster.keyring import distrusted
 from swarmpy.pb.objects_pb2 import Cluster
 
 REMOVED_MAX: Final = 128
-"""Removed nodes that are remembered. Raised: each node is told of more at each removal; lowered:
-a node that was away from the managers for long may believe in one that is no more."""
+"""Number of removed nodes to remember. Higher: every node receives a longer list on each removal.
+Lower: a node that was disconnected from the managers for long may still accept a removed node.
+"""
 
 
 def remember_removed(cluster: Cluster, node_id: str) -> None:
-    """Let no node hear this one any more, and distrust all that it may know."""
+    """Make all nodes ignore this node's gossip, and mark the keys that it had as compromised."""
     others = [one for one in cluster.removed_node_ids if one != node_id]
     del cluster.removed_node_ids[:]
     cluster.removed_node_ids.extend([*others, node_id][-REMOVED_MAX:])

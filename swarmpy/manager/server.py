@@ -1,11 +1,11 @@
-"""Puts plain methods behind a gRPC service, by name: ListNodes is `list_nodes`.
+"""Maps the RPCs of a gRPC service to plain methods by name: ListNodes is `list_nodes`.
 
-unary answer     async def list_nodes(self, request) -> ListNodesResponse
-streamed answer  async def watch(self, request, send) -> None
+unary response      async def list_nodes(self, request) -> ListNodesResponse
+streaming response  async def watch(self, request, send) -> None
 
-A streamed request is an async iterator instead. `send` returns when gRPC has room again, so
-a slow caller holds back whoever feeds it. Methods of a service that is for nodes get the
-calling `Peer` before the request.
+A streaming request is passed as an async iterator. `send` returns when gRPC can accept more data,
+so a slow caller applies backpressure. Methods of node-facing services receive the calling `Peer`
+before the request.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 Send: TypeAlias = Callable[[Any], Awaitable[None]]
 
 LAST_MESSAGE_S = 1.0
-"""How long a call that is ended waits for a caller that is slow to take its last message."""
+"""How long a cancelled call waits for a slow caller to accept the message in flight."""
 
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """One method of a service and the function that answers it."""
+    """One RPC of a service and the function that handles it."""
 
     path: str
-    """"/swarmpy.v1.Control/ListNodes"."""
+    """For example "/swarmpy.v1.Control/ListNodes"."""
     request: type[Message]
     streams_request: bool
     streams_answer: bool
@@ -49,16 +49,16 @@ class Method:
 
     @property
     def only_reads(self) -> bool:
-        """Calling it twice does no more than calling it once."""
+        """Whether the RPC has no side effects, so that it is safe to retry."""
         return self.name.startswith(("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve"))
 
 
 Behaviour: TypeAlias = Callable[..., Awaitable[Any]]
-"""(request or iterator of requests, context) -> response, or None after writing them all."""
+"""(request or request iterator, context) -> the response, or None after streaming responses."""
 
 
 def methods(service: ServiceDescriptor, parts: Iterable[object]) -> list[Method]:
-    """Return every method of `service`, each answered by the one part that has it."""
+    """Return every RPC of `service`, each bound to the one handler object that implements it."""
     parts = list(parts)
     return [_method(service, method, parts) for method in service.methods]
 
@@ -66,7 +66,7 @@ def methods(service: ServiceDescriptor, parts: Iterable[object]) -> list[Method]
 def _method(service: ServiceDescriptor, method: MethodDescriptor, parts: list[object]) -> Method:
     name = snake(method.name)
     answers = [getattr(part, name) for part in parts if hasattr(part, name)]
-    assert len(answers) == 1, f"{len(answers)} parts answer {method.full_name}"
+    assert len(answers) == 1, f"{len(answers)} handlers implement {method.full_name}"
     return Method(
         path=f"/{service.full_name}/{method.name}",
         request=GetMessageClass(method.input_type),
@@ -87,7 +87,7 @@ def add_to_server(
     served: Iterable[Method],
     behaviour_of: Callable[[Method], Behaviour],
 ) -> None:
-    """Serve `served`. Behaviours take and give bytes: they know best what these are."""
+    """Register the methods. Behaviours take and return bytes and do their own serialization."""
     handlers = {method.name: _handler(method, behaviour_of(method)) for method in served}
     generic = grpc.method_handlers_generic_handler(service.full_name, handlers)
     server.add_generic_rpc_handlers((generic,))
@@ -104,7 +104,7 @@ def _handler(method: Method, behaviour: Behaviour) -> grpc.RpcMethodHandler[Any,
 
 
 class Ground(Protocol):
-    """What streams stand on that only the leader can serve; it goes when leadership does."""
+    """A scope for leader-only streams, which is cancelled when leadership is lost."""
 
     def held(self) -> AbstractAsyncContextManager[None]: ...
 
@@ -112,10 +112,10 @@ class Ground(Protocol):
 async def answer_on(
     ground: Ground, method: Method, request: Any, send: Send, *who: Peer
 ) -> bytes | None:
-    """Let the method's own function answer; bytes in, bytes out.
+    """Decode the request, call the method's handler and encode the response.
 
-    A stream ends when its ground goes. A single call goes on to its end: only the log knows
-    whether what it wrote was agreed on.
+    A stream is aborted when leadership is lost. A unary call runs to completion, because only the
+    Raft log can tell whether its write was committed.
     """
     if not method.streams_request and not method.streams_answer:
         return await _answer(method, request, send, *who)
@@ -134,37 +134,37 @@ async def _answer(method: Method, request: Any, send: Send, *who: Peer) -> bytes
 
 
 class Caller:
-    """The end of a call that is answered with a stream."""
+    """Writes the responses of a streaming call."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self.was_answered = False
 
     async def send(self, message: Message | bytes) -> None:
-        """Write one answer. Raises Unavailable when the caller is gone."""
+        """Write one response. Raises Unavailable if the caller has disconnected."""
         data = message if isinstance(message, bytes) else message.SerializeToString()
         self.was_answered = True
         writing = asyncio.create_task(self._write(data))  # noqa: TID251  awaited right here
         try:
             await asyncio.shield(writing)
         except asyncio.CancelledError:
-            # While a message is on its way gRPC cannot say how the call has ended: without this
-            # its caller would wait for ever.
+            # gRPC cannot send the final status while a write is in flight. Without this wait, the
+            # caller would hang forever.
             await asyncio.wait([writing], timeout=LAST_MESSAGE_S)
             writing.cancel()
             raise
         except grpc.aio.BaseError as error:
-            raise Unavailable("the caller hung up") from error
+            raise Unavailable("the caller disconnected") from error
 
     async def _write(self, data: bytes) -> None:
         await self._context.write(data)
 
 
 async def whole_stream(requests: AsyncIterator[bytes], context: Context) -> AsyncIterator[bytes]:
-    """Yield the requests of a call with a single response, and fail if the caller broke off.
+    """Yield the requests of a client-streaming call, and fail if the caller cancelled it.
 
     grpc.aio ends the iterator of a cancelled call as if the caller had finished sending. Sending
-    the response headers tells the two apart: it fails on a cancelled call.
+    the response headers distinguishes the two cases: it fails on a cancelled call.
     """
     async for request in requests:
         yield request
@@ -185,4 +185,4 @@ async def _read_all(
         async for request in requests:
             yield read(request)
     except grpc.aio.BaseError as error:
-        raise Unavailable("the caller hung up") from error
+        raise Unavailable("the caller disconnected") from error

@@ -1,4 +1,4 @@
-"""How long a manager waits for what, and how much it keeps. Nobody needs to change these."""
+"""Timeouts, intervals and limits of a manager. The defaults should not need tuning."""
 
 from __future__ import annotations
 
@@ -7,52 +7,62 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ManagerSettings:
-    """Each number says what raising it costs."""
+    """Each docstring states the cost of changing the value."""
 
     leader_wait_s: float = 5.0
-    """How long a call waits for a leader to be known. Higher: callers hang through an election
-    that never ends."""
+    """How long a call waits for a leader. Higher: callers hang longer when no leader can be
+    elected.
+    """
     diff_delay_s: float = 0.02
-    """Commits within this time reach an agent as one diff. Higher: every task starts later."""
+    """Commits within this window reach an agent as one diff. Higher: every task starts later."""
     diff_delay_per_session_s: float = 0.002
-    """As much longer, while commits keep coming, for each agent that was or may be told
-    something. Telling one takes a tenth of it. Higher: the first of many tasks start later;
-    lower: the last ones do."""
+    """Extra batching delay, while commits keep arriving, per session that was or may be woken.
+    Updating one session takes a tenth of this. Higher: the first of many tasks start later. Lower:
+    the last ones do.
+    """
     status_delay_s: float = 0.05
-    """Least time between two commits of task statuses. Higher: failures are seen later."""
+    """Minimum time between two commits of task statuses. Higher: failures are noticed later."""
     missed_periods: int = 3
-    """Heartbeats that may be missing before a node is DOWN. Higher: replacements come later."""
+    """Missed heartbeats after which a node is DOWN. Higher: tasks are replaced later."""
     engine_grace_s: float = 15.0
-    """How long the engine of a node may be silent before the node is DOWN: as long as one takes to
-    start again. Higher: replacements come later; lower: a restart of the engine moves tasks."""
+    """How long a node's engine may be unresponsive before the node is DOWN; long enough for an
+    engine restart. Higher: tasks are replaced later. Lower: an engine restart reschedules tasks.
+    """
     takeover_s: float = 30.0
-    """How long a new leader waits for a node it never heard. When the last leader's host lost
-    power, agents learn it from keepalive only (15 s), and may then first try a dead address
-    (10 s). Lower: every task is replaced because a manager died. Higher: a host that was lost
-    together with the leader is replaced later."""
+    """How long a new leader waits for a node to connect. If the previous leader's host lost power,
+    agents notice only through keepalive (15 s), and may then try a dead address first (10 s).
+    Lower: a manager failure replaces every task. Higher: the tasks of a host that failed together
+    with the leader are replaced later.
+    """
     hello_timeout_s: float = 10.0
-    """How long a new session may say nothing."""
+    """How long a new session may take to send its Hello."""
     agent_clock_skew_s: float = 5.0
-    """Difference of clocks that people are told about."""
+    """Clock skew above which a warning event is recorded for a node."""
     join_clock_skew_s: float = 60.0
-    """Difference of clocks that a joining node is refused for."""
+    """Clock skew above which a join is rejected."""
     join_timeout_s: float = 10.0
-    """How long one join may take as a whole."""
+    """Timeout for a whole join exchange."""
     silence_s: float = 5.0
-    """How long logs and exec wait for a node that says nothing."""
+    """How long logs and exec wait for an unresponsive node."""
     gossip_keys_check_s: float = 30.0
-    """How often the gossip keys are looked at. Higher: rotations are late by as much."""
+    """Interval between checks of the gossip keys. Higher: rotations are delayed by up to
+    as much.
+    """
     outdated_files_check_s: float = 30.0
-    """How often old versions of configs and secrets are looked for that nobody needs. Higher: they
-    stay for longer."""
+    """Interval between scans for unreferenced versions of configs and secrets. Higher: they are
+    kept longer.
+    """
     host_certificates_check_s: float = 1.0
-    """How often it is looked which hosts of routes want a certificate. Higher: a new one is there
-    later."""
+    """Interval between checks for route hosts that need a certificate. Higher: certificates are
+    issued later.
+    """
     autoscale_every_s: float = 15.0
-    """How often it is looked at what the tasks of autoscaled services use. Higher: load is
-    answered later; lower: a short moment decides, and engines are asked more often."""
+    """Interval between usage samples of autoscaled services. Higher: slower reaction to load.
+    Lower: short spikes trigger scaling, and engines are queried more often.
+    """
     quorum_check_s: float = 1.0
-    """How often membership of the quorum is compared with the roles that are wanted."""
+    """Interval between comparisons of Raft membership with the desired node roles."""
     gossip_deaths_max: float = 0.3
-    """Share of the nodes that gossip may call dead at once and be believed; of more, heartbeats
-    decide, later. Always at least one node. Higher: a fault of the network moves more tasks."""
+    """Largest fraction of nodes (at least one node) that gossip may declare dead at once. Above it,
+    only the slower heartbeat timeout applies. Higher: a network partition reschedules more tasks.
+    """

@@ -1,4 +1,4 @@
-"""Refuses operations that a node of the first release would not take part in."""
+"""Rejects operations that nodes running the first release do not support."""
 
 from __future__ import annotations
 
@@ -23,5 +23,6 @@ def require_upgraded(nodes: Iterable[Node], operation: str) -> None:
         raise WrongState(
             f"cannot {operation}: these nodes run an older version or have never connected: "
             + ", ".join(old),
-            remedy="upgrade and start them (docs/operations/upgrades.md), or remove them: swarmpy node rm",
+            remedy="upgrade and start them (docs/operations/upgrades.md), "
+            "or remove them: swarmpy node rm",
         )

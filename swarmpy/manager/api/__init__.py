@@ -1,1 +1,1 @@
-"""The control API: one noun a file, each a class whose methods are named as the RPCs."""
+"""The control API: handler classes whose methods are named after the RPCs."""

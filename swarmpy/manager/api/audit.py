@@ -17,11 +17,11 @@ from swarmpy.rpc.errors_on_the_wire import errors_from_the_wire
 from swarmpy.task_group import TaskGroup
 
 READ_TIMEOUT_S: Final = 20.0
-"""Enough to search full files on a slow machine, and less than the SDK's deadline."""
+"""Long enough to search full log files on a slow host, and shorter than the SDK's deadline."""
 
 
 class LocalAudit:
-    """Implements service Audit."""
+    """Implements the Audit service, which searches this manager's own log."""
 
     def __init__(self, seat: Seat) -> None:
         self._log = seat.audit

@@ -1,6 +1,7 @@
-"""Accounts: certificates for them, and what they may do. They are made as objects of a stack.
+"""Handlers for join tokens, account credentials and access checks.
 
-Join tokens: the right to join, with an end. Secrets are shown once and stored hashed.
+A join token expires, and its secret is returned once and stored only as a hash. Accounts themselves
+are created as objects of a stack.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class Tokens:
         self._seat = seat
 
     async def create_token(self, request: CreateTokenRequest) -> CreateTokenResponse:
-        """Make a token; its secret is in the answer and nowhere else."""
+        """Create a join token. Its secret appears only in the response."""
         seat = self._seat
         ttl_s, uses = request.ttl_s or TTL_S, request.uses or 1
         role, node_id = request.role, ""
@@ -72,13 +73,15 @@ class Tokens:
             node = find_node(await seat.read(), request.node)
             role, node_id = node.spec.role, node.id
             if uses != 1:
-                raise InvalidInput(f"uses: is {uses}, expected 1 for a token that restores a node")
+                raise InvalidInput(
+                    f"invalid uses {uses}: expected 1 for a token that restores a node"
+                )
         if role not in {NODE_ROLE_WORKER, NODE_ROLE_MANAGER}:
-            raise InvalidInput("role: is missing, expected worker or manager")
+            raise InvalidInput("missing role: expected worker or manager")
         if not 0 < ttl_s <= TTL_MAX_S:
-            raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
+            raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
         if uses > USES_MAX:
-            raise InvalidInput(f"uses: is {uses}, expected at most {USES_MAX}")
+            raise InvalidInput(f"invalid uses {uses}: expected at most {USES_MAX}")
         secret = seat.rng.randbytes(SECRET_BYTES)
         token = JoinToken(
             id=seat.ids.new_id(),
@@ -120,7 +123,7 @@ def _shown(token: JoinToken) -> JoinToken:
 
 
 NEW_ROOT_WAIT_S = 5.0
-"""How long a new credential is held back until the managers trust the CA that signs it."""
+"""How long issuing a credential waits for the managers to trust the CA that signs it."""
 
 
 class Accounts:
@@ -128,11 +131,11 @@ class Accounts:
         self._seat = seat
 
     async def certify_account(self, request: CertifyAccountRequest) -> CertifyAccountResponse:
-        """Sign what an account shows to managers. It is recorded so that it can be revoked."""
+        """Issue a client certificate for an account, and record it so that it can be revoked."""
         view = await self._seat.read()
         ttl_s = request.ttl_s or TTL_S
         if not 0 < ttl_s <= TTL_MAX_S:
-            raise InvalidInput(f"ttl_s: is {ttl_s:g}, expected more than 0 and at most a year")
+            raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
         account_id = find_account(view, request.account).id
         authority, roots_pem = await self._signer()
         certificate_pem = authority.sign(
@@ -203,7 +206,7 @@ class Accounts:
             account, found = _find_credential(view, request, now_ms)
             require_upgraded(view.nodes.by("manager", "yes"), "revoke a credential")
             record = Credential(revoked_at_ms=now_ms)
-            record.MergeFrom(found)  # an earlier time of revocation stays
+            record.MergeFrom(found)  # keeps an earlier revocation time
             _store(tx, account.id, with_revoked(_usable(view, account, now_ms), record, now_ms))
             return _described(view, account, [record])[0]
 
@@ -213,7 +216,7 @@ class Accounts:
 def _find_credential(
     view: View, request: RevokeCredentialRequest, now_ms: int
 ) -> tuple[Account, Credential]:
-    """Return the account and the record that a request names; the record may be a new one."""
+    """Return the account and the credential record for a request. The record may be new."""
     if request.certificate_pem:
         if request.id or request.account:
             raise InvalidInput("give either a certificate, or an id and its account")
@@ -241,14 +244,14 @@ def _find_credential(
             f"{len(found)} credential ids begin with {digits}", remedy="give more digits"
         )
     if found and found[0][0] not in accounts:
-        raise InvalidInput(f"credential {serial} belongs to another account than {request.account}")
+        raise InvalidInput(f"credential {serial} does not belong to account {request.account}")
     if found:
         return found[0]
     if not request.account or len(digits) < SHORTEST_SERIAL_DIGITS:
         raise NotFound(
             f"there is no record of credential {digits}",
-            remedy="see swarmpy credential ls; for one without a record, give its file, or its "
-            "whole serial number and --account",
+            remedy="see swarmpy credential ls; for an unrecorded credential, give its file, or its "
+            "full serial number and --account",
         )
     return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
 
@@ -292,7 +295,7 @@ def _rights_in_question(view: View, account: str) -> Rights:
     try:
         user = user_of(view, find_account(view, account))
     except NotFound:
-        own.require(needed_to_impersonate(account, ()))  # others do not learn which accounts exist
+        own.require(needed_to_impersonate(account, ()))  # do not reveal which accounts exist
         raise
     if user == own.user:
         return own

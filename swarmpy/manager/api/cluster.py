@@ -1,4 +1,7 @@
-"""The swarm itself. Its authority's key never leaves the managers."""
+"""Handlers for cluster settings, the unlock key, CA rotation and backups.
+
+Cluster objects are returned without their private keys.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from swarmpy.security.trust import issuer_of
 from swarmpy.store.transaction import Editor
 
 CHUNK_BYTES = 1 << 20
-"""Of a backup on its way; well below what gRPC lets through at once."""
+"""Size of a backup chunk, well below gRPC's message size limit."""
 
 
 class Clusters:
@@ -37,7 +40,7 @@ class Clusters:
         return _shown((await self._seat.read()).cluster)
 
     async def update_cluster(self, request: UpdateClusterRequest) -> Cluster:
-        """Change what the request sets. Autolock that is on already keeps its key."""
+        """Apply the fields that the request sets. If autolock is already on, its key is kept."""
         validate_cluster_settings(request.settings)
         fresh = self._key(request.unlock_key)
 
@@ -56,10 +59,10 @@ class Clusters:
         return UnlockKey(key=UNLOCK_KEY.shown(key) if key else "")
 
     async def rotate_unlock_key(self, request: RotateUnlockKeyRequest) -> UnlockKey:
-        """Take a new unlock key; every manager wraps new data keys with it when it sees it.
+        """Replace the unlock key. Each manager wraps new data keys with it once it sees the change.
 
-        Whoever brings the key has it also when the answer is lost; the managers may have locked
-        themselves with it by then.
+        A caller that supplies the key still has it if the response is lost, by which time the
+        managers may already be locked with it.
         """
         fresh = self._key(request.key)
 
@@ -87,7 +90,7 @@ class Clusters:
                     cluster.ca_rotation.CopyFrom(self._new_rotation(cluster))
                 if request.pause and cluster.ca_rotation.phase != CA_ROTATION_PHASE_TRUST:
                     raise WrongState(
-                        "the CA rotation cannot be paused any more: the new CA is in use",
+                        "the CA rotation can no longer be paused: the new CA is in use",
                         remedy="follow it with swarmpy swarm ca --rotate",
                     )
                 cluster.ca_rotation.paused = request.pause
@@ -109,11 +112,11 @@ class Clusters:
         )
 
     def _key(self, given: str) -> bytes:
-        """Return the key that was given, or a new one. Raises InvalidInput."""
+        """Parse the given key, or generate one if it is empty. Raises InvalidInput."""
         return UNLOCK_KEY.parse(given) if given else UNLOCK_KEY.create(self._seat.rng)
 
     async def get_backup(self, _request: GetBackupRequest, send: Send) -> None:
-        """Send everything that was acknowledged before the call, as of one moment."""
+        """Stream a consistent snapshot that includes every write acknowledged before the call."""
         seat = self._seat
         await seat.read()
         content = BackupContent(

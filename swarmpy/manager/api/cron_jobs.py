@@ -1,4 +1,4 @@
-"""Cron jobs: made, updated, run at once, removed, listed."""
+"""Handlers that create, update, run, remove and list cron jobs."""
 
 from __future__ import annotations
 
@@ -47,11 +47,10 @@ class CronJobs:
         return self._seat.store.view.cron_jobs.get(cron_job_id)
 
     async def update_cron_job(self, request: UpdateCronJobRequest) -> CronJob:
-        """Replace the spec; runs that were started go on as they are. With a version, only if that
-        is still the cron job's.
+        """Replace the spec. Runs that have already started are not affected.
 
         Raises:
-            Conflict: the cron job changed since that version.
+            Conflict: the request has a version, and the cron job has changed since.
         """
 
         def decide(tx: Editor) -> str:
@@ -71,7 +70,7 @@ class CronJobs:
         return self._seat.store.view.cron_jobs.get(await self._seat.write(decide))
 
     async def run_cron_job(self, request: RunCronJobRequest) -> Service:
-        """Start one run now, whatever the schedule and the concurrency policy say."""
+        """Start one run now, regardless of the schedule and the concurrency policy."""
         run_id = self._seat.ids.new_id()
 
         def decide(tx: Editor) -> None:
@@ -85,7 +84,7 @@ class CronJobs:
         return self._seat.store.view.services.get(run_id)
 
     async def remove_cron_job(self, request: RemoveCronJobRequest) -> RemoveCronJobResponse:
-        """Let its runs end; then it goes. Asking again does no harm."""
+        """Mark a cron job for removal. It is deleted once its runs have stopped. Idempotent."""
 
         def decide(tx: Editor) -> None:
             found = tx.view.cron_jobs.resolve(request.cron_job)
@@ -121,13 +120,13 @@ class CronJobs:
 
 
 def begin(cron_job: CronJob, now_ms: int) -> CronJob:
-    """Make a new row ready to be stored: times before it do not count."""
+    """Prepare a new cron job for storing. Scheduled times before `now_ms` are ignored."""
     cron_job.considered_until_ms = now_ms
     return cron_job
 
 
 def set_spec(cron_job: CronJob, spec: CronJobSpec, now_ms: int) -> None:
-    """Make `spec` what the cron job shall be; another schedule, or one resumed, begins now."""
+    """Set a cron job's spec. A changed or resumed schedule starts from `now_ms`."""
 
     def times(of: CronJobSpec) -> tuple[str, str, bool]:
         return of.schedule, of.time_zone, of.suspend
@@ -143,6 +142,6 @@ def _present(view: View, reference: str) -> CronJob:
     if found.removing:
         raise InUse(
             f"cron job {found.spec.name!r} is being removed",
-            remedy="create it again when it is gone",
+            remedy="create it again after the removal has finished",
         )
     return found

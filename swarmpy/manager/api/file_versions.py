@@ -1,4 +1,4 @@
-"""Makes versions of configs and secrets, and moves on who follows them."""
+"""Creates versions of configs and secrets, and updates the workloads that follow the newest one."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ R = TypeVar("R", Config, Secret)
 
 
 def versions(table: Table[R], reference: str) -> list[R]:
-    """Return every version of what a person means by a name, or the one version of an id.
+    """Return all versions for a name, or the single version for an id.
 
     Raises:
         NotFound, Ambiguous: as `Table.resolve`.
@@ -42,36 +42,37 @@ def versions(table: Table[R], reference: str) -> list[R]:
 
 
 def newest(table: Table[R], reference: str) -> R:
-    """Return the newest of these."""
+    """Return the newest of the versions that `reference` resolves to."""
     found = newest_of(versions(table, reference))
-    assert found is not None, "there is one, or none was found"
+    assert found is not None, "resolving returns at least one version"
     return found
 
 
 def refuse_taken_names(table: Table[R], names: Sequence[str]) -> None:
-    """Raise AlreadyExists when a config or secret has one of them, or once had."""
+    """Raise AlreadyExists if a config or secret, or one of its versions, has one of the names."""
     of_versions: list[str] = [name for name in names if "." in name and table.by("name", name)]
     for name in (*table.among("family", names), *of_versions):
         raise AlreadyExists(
-            f"a {table.kind} named {name!r} exists already",
-            remedy=f"give it another content: swarmpy {table.kind} update {name}",
+            f"a {table.kind} named {name!r} already exists",
+            remedy=f"to change its content: swarmpy {table.kind} update {name}",
         )
 
 
 def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int]:
-    """Return the newest version of what `spec` names, and the number of the next one; 0 when
-    `spec` changes nothing.
+    """Return the newest version of the object that `spec` names, and the next version number.
+
+    The number is 0 if `spec` changes nothing.
 
     Raises:
-        NotFound: nothing has this name.
-        InUse: it is a stack's.
+        NotFound: no object has this name.
+        InUse: the object belongs to a stack.
     """
     found = newest_of(table.by("family", spec.name))
     if found is None:
         raise NotFound.named(table.kind, spec.name)
     if found.stack_id:
         raise InUse(
-            f"{table.kind} {spec.name!r} is a stack's: its manifest says what is in it",
+            f"{table.kind} {spec.name!r} belongs to a stack, whose manifest defines its content",
             remedy="change the manifest, and deploy the stack again",
         )
     if same_content(found.spec, spec):
@@ -80,14 +81,16 @@ def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int
 
 
 def move_followers(seat: Seat, tx: Editor, made: Sequence[Config | Secret]) -> None:
-    """Let everything that follows these new versions mean them: services roll, the next runs of
-    cron jobs use them. A run of a job keeps what it began with.
+    """Point the workloads that follow these configs or secrets at the new versions.
+
+    Services get a rolling update, and cron jobs use the new versions from their next run. A running
+    job keeps the versions that it started with.
 
     Raises:
-        InvalidInput: what follows names a key that the new version does not have.
+        InvalidInput: a workload references a key that the new version does not have.
     """
     for row in made:
-        if number_of(row) == 1:  # nobody can have followed it
+        if number_of(row) == 1:  # a first version has no followers yet
             continue
         kind = "config" if isinstance(row, Config) else "secret"
         table: Table[Config] | Table[Secret] = getattr(tx.view, f"{kind}s")
@@ -115,7 +118,7 @@ def move_followers(seat: Seat, tx: Editor, made: Sequence[Config | Secret]) -> N
 def _moved(
     view: View, spec: ServiceSpec, kind: str, before: set[str], row: Config | Secret
 ) -> ServiceSpec | None:
-    """Return what a spec becomes by a new version; None when it stays as it is."""
+    """Return the spec updated to the new version, or None if it does not change."""
     family = family_of(row)
     if not any(one.name == family for one in file_references(spec.task)):
         return None

@@ -1,8 +1,7 @@
-"""Secrets: what goes in never comes out of this API, only to the nodes that need it.
+"""Handlers for configs and secrets, the files that are mounted into tasks.
 
-Configs: files that tasks are shown. What is in one never changes: it gets versions.
-
-Makes, changes, finds and forgets what tasks are shown as files: configs and secrets alike.
+Their content is immutable: an update creates a new version. Secret data is never returned by these
+handlers and is sent only to the nodes that need it.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ Spec: TypeAlias = ConfigSpec | SecretSpec
 
 
 class VersionedFiles(Generic[R]):
-    """One of the two kinds. Specs are valid already."""
+    """The operations that configs and secrets share. Specs must already be validated."""
 
     def __init__(
         self,
@@ -71,7 +70,9 @@ class VersionedFiles(Generic[R]):
         return self._table(self._seat.store.view).get(row_id)
 
     async def create_all(self, specs: Sequence[Any]) -> list[str]:
-        """Store the first version of each, or of none; return their ids. Raises AlreadyExists."""
+        """Atomically store the first version of each spec and return the ids. Raises
+        AlreadyExists.
+        """
         ids = [self._seat.ids.new_id() for _ in specs]
 
         def decide(tx: Editor) -> None:
@@ -86,9 +87,9 @@ class VersionedFiles(Generic[R]):
         return ids
 
     async def update(self, spec: Spec) -> R:
-        """Store another version; what follows the newest means it from now on.
+        """Store a new version and update the workloads that follow the newest one.
 
-        Raises: as `next_version` and `move_followers`.
+        Raises: as `next_version` and `update_followers`.
         """
         row_id = self._seat.ids.new_id()
 
@@ -104,15 +105,15 @@ class VersionedFiles(Generic[R]):
         return self._table(self._seat.store.view).get(made_id)
 
     async def newest(self, reference: str) -> R:
-        """Return the newest version of what a person means. Raises NotFound, Ambiguous."""
+        """Return the newest version for a name or id. Raises NotFound, Ambiguous."""
         return newest(self._table(await self._seat.read()), reference)
 
     async def every(self) -> list[R]:
-        """Return all versions of all of them."""
+        """Return every version of every object."""
         return list(self._table(await self._seat.read()))
 
     async def remove(self, reference: str) -> None:
-        """Forget all versions of one. Raises InUse while anything refers to it."""
+        """Delete all versions of an object. Raises InUse while it is referenced."""
 
         def decide(tx: Editor) -> None:
             table = self._table(tx.view)
@@ -191,7 +192,7 @@ class Secrets:
 
 
 def without_data(secret: Secret) -> Secret:
-    """Return what may be shown of a secret: how long it is, and not what."""
+    """Return a copy of a secret with the sizes of its data but not the data itself."""
     shown = Secret()
     shown.CopyFrom(secret)
     shown.sizes.update(sizes(secret.spec))

@@ -40,7 +40,7 @@ class Images:
                     if digest := await self._look_up(image, is_pinned=image in pinned):
                         response.digests[image] = digest
             except TimeoutError:
-                response.errors[image] = f"no answer within {RESOLVE_TIMEOUT_S:g} s"
+                response.errors[image] = f"no response within {RESOLVE_TIMEOUT_S:g} s"
             except SwarmPyError as error:
                 response.errors[image] = error.message
 
@@ -54,7 +54,7 @@ class Images:
         resolver, view = self._seat.images, self._seat.store.view
         if resolver is None:
             if any(node.description.engine.startswith("docker") for node in view.nodes):
-                raise EngineUnavailable("the leading manager runs without a container engine")
+                raise EngineUnavailable("the leader runs without a container engine")
             return ""
         if not is_pinned and await resolver.is_local_only(image):
             return ""

@@ -1,4 +1,4 @@
-"""Load balancers that stand apart from services: made, changed, removed, and who is behind them."""
+"""Handlers for standalone load balancers, which select their backend tasks by label."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ class LoadBalancers:
         return self._seat.store.view.load_balancers.get(row.id)
 
     async def update_load_balancer(self, request: UpdateLoadBalancerRequest) -> LoadBalancer:
-        """Replace the spec: traffic follows at once, and what is open goes on.
+        """Replace the spec. New connections use it immediately, and open ones are kept.
 
         Raises:
-            Conflict: it changed since the version that is named.
+            Conflict: the request has a version, and the load balancer has changed since.
         """
         validate_balancer(request.spec)
 
@@ -53,7 +53,7 @@ class LoadBalancers:
             if request.version and request.version != row.version:
                 raise Conflict(
                     f"load balancer {row.spec.name!r} has changed since version {request.version}",
-                    remedy=f"look at it, then try again: swarmpy balancer inspect {row.spec.name}",
+                    remedy=f"inspect it, then try again: swarmpy balancer inspect {row.spec.name}",
                 )
             _refuse_unknown_networks(tx.view, request.spec)
             with tx.load_balancers.edit(row.id) as edited:
@@ -85,7 +85,7 @@ class LoadBalancers:
 
 
 def summary(view: View, row: LoadBalancer) -> LoadBalancerSummary:
-    """Return a load balancer with who is behind it."""
+    """Return a load balancer with the state of its backends."""
     tasks = selected(view, row)
     return LoadBalancerSummary(
         load_balancer=row,

@@ -1,9 +1,4 @@
-"""Finds the node or task that a person means.
-
-The configs and secrets that specs are about: a swarm may hold many more than one stack uses.
-
-Says which services and cron jobs refer to something: what is in use is not removed.
-"""
+"""Lookups for API handlers: nodes and tasks by name, and references between objects."""
 
 from __future__ import annotations
 
@@ -23,7 +18,7 @@ from swarmpy.store.view import View
 
 
 def refuse_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:
-    """Raise InUse when a service or cron job refers to one of these versions of a file."""
+    """Raise InUse if a service or cron job references one of these config or secret versions."""
     for row in versions:
         users = [
             user
@@ -34,7 +29,7 @@ def refuse_if_file_used(view: View, kind: str, versions: Iterable[Config | Secre
 
 
 def refuse_if_network_used(view: View, row: Network) -> None:
-    """Raise InUse when a service or cron job is attached to this network."""
+    """Raise InUse if a service or cron job is attached to this network."""
     users = [
         user
         for user in (*view.services, *view.cron_jobs)
@@ -55,7 +50,11 @@ R = TypeVar("R", Config, Secret)
 def concerned(
     table: Table[R], names: Iterable[str], services: Iterable[ServiceSpec], stack_id: str = ""
 ) -> list[R]:
-    """Return the rows of a stack, every revision of what is named, and what services refer to."""
+    """Return the configs or secrets that matter for some specs; a swarm may hold many more.
+
+    These are the stack's own, all versions of those in `names`, and those that `services`
+    reference.
+    """
     references: list[FileReference] = [
         file for service in services for file in file_references(service.task)
     ]
@@ -78,26 +77,26 @@ def _names(references: Iterable[FileReference]) -> Iterator[str]:
 
 
 def find_node(view: View, reference: str) -> Node:
-    """Return the node with this id, hostname or unique prefix of an id.
+    """Return the node with this id, hostname or unique id prefix.
 
     Raises:
-        NotFound: nothing fits.
-        Ambiguous: several nodes have the hostname, or the prefix.
+        NotFound: no node matches.
+        Ambiguous: several nodes have the hostname or the prefix.
     """
     named = [node for node in view.nodes if node.description.hostname == reference]
     if len(named) > 1 and reference not in view.nodes:
         raise Ambiguous(
             f"{len(named)} nodes have the hostname {reference!r}",
-            remedy="name it by id: " + ", ".join(sorted(node.id for node in named)[:5]),
+            remedy="use its id: " + ", ".join(sorted(node.id for node in named)[:5]),
         )
     return named[0] if named and reference not in view.nodes else view.nodes.resolve(reference)
 
 
 def find_task(view: View, reference: str) -> Task:
-    """Return the task with this id, unique prefix of an id, "service.slot" or own name, "db-0".
+    """Return the task with this id, unique id prefix, "service.slot" or stateful name ("db-0").
 
-    Of the tasks that have had a slot, the one that has it now counts, or had it last. Raises
-    as `find_node`.
+    For a slot, this is the task that occupies it, or else the last one that did. Raises as
+    `find_node`.
     """
     name, dot, slot = reference.rpartition(".")
     services = view.services.by("name", name) if dot and slot.isdecimal() else []
@@ -114,18 +113,18 @@ def find_task(view: View, reference: str) -> Task:
 
 
 def _called(view: View, reference: str) -> list[Task]:
-    """Return every task of a stateful service that has, or had, this name."""
+    """Return every task of a stateful service that has or had this name."""
     services = view.services.by("name", reference.rpartition("-")[0])
     tasks = view.tasks.by("service_id", services[0].id) if services else []
     return [task for task in tasks if task.name == reference]
 
 
 def find_target(view: View, reference: str) -> Service | Task:
-    """Return the service or else the task of this name or id.
+    """Return the service with this name or id, or else the task.
 
     Raises:
-        NotFound: neither fits.
-        Ambiguous: a prefix fits several.
+        NotFound: neither matches.
+        Ambiguous: a prefix matches several objects.
     """
     try:
         return view.services.resolve(reference)
@@ -135,6 +134,6 @@ def find_target(view: View, reference: str) -> Service | Task:
         return find_task(view, reference)
     except NotFound:
         raise NotFound(
-            f"no service and no task is named {reference!r}",
+            f"no service or task is named {reference!r}",
             remedy="swarmpy service ls, swarmpy task ls",
         ) from None

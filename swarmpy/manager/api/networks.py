@@ -1,6 +1,7 @@
-"""Networks: subnets are cut for them by the allocator.
+"""Handlers for networks and HTTP routes.
 
-Routes: which there are, what stands behind them, and which one a request takes.
+A network gets its subnets later, from the allocator. The route handlers list routes with their
+backends and explain which route a request would take.
 """
 
 from __future__ import annotations
@@ -57,14 +58,14 @@ class Routes:
         return next(one for one in self._summaries(view) if one.route.id == wanted.id)
 
     async def get_ingress(self, _request: GetIngressRequest) -> GetIngressResponse:
-        """Ask every router, and say whose tasks it speaks of."""
+        """Return the status of every ingress router, and the tasks that the reports mention."""
         answer = await self._lead().ingress.run()
         told = (one.upstream_id for node in answer.nodes for one in node.report.upstreams)
         answer.tasks.extend(_tasks(self._seat.store.view, told))
         return answer
 
     async def explain_url(self, request: ExplainUrlRequest) -> UrlExplanation:
-        """Say what becomes of a request, and how those do who may answer it."""
+        """Explain how a request is routed, and report the state of its possible upstreams."""
         view = await self._seat.read()
         explanation = explain_url(request, self._table(view))
         may_answer = {one.id for pool in explanation.pools for one in pool.upstreams}
@@ -76,12 +77,12 @@ class Routes:
         return explanation
 
     def _table(self, view: View) -> IngressTable:
-        """Return what a router without tasks of its own is told."""
+        """Return the routing table that a router on a node without tasks receives."""
         told = self._lead().roster.balancers.told_on(())
         return ingress_table(view.routes, told, server_certificates(view))
 
     def _summaries(self, view: View) -> list[RouteSummary]:
-        """Return all routes, in the order in which they are tried first."""
+        """Return all routes, ordered by their first position in the routing table."""
         table = self._table(view)
         found: dict[str, RouteSummary] = {}
         for one in table.routes:
@@ -101,7 +102,7 @@ class Routes:
 
 
 def _tasks(view: View, upstream_ids: Iterable[str]) -> list[Task]:
-    """Return the tasks that upstreams are, of those that are still there."""
+    """Return the tasks behind these upstreams, skipping those that were deleted."""
     ids = sorted({upstream_id.partition(":")[0] for upstream_id in upstream_ids})
     return [task for task_id in ids if (task := view.tasks.find(task_id)) is not None]
 

@@ -1,7 +1,4 @@
-"""Nodes: what they are, what they may take, which role they shall have.
-
-Better spread tasks, when somebody asks for it.
-"""
+"""Handlers that list, update and remove nodes, check connectivity and rebalance tasks."""
 
 from __future__ import annotations
 
@@ -49,7 +46,7 @@ from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 MOVES = 100
-"""At most, unless the request says."""
+"""Default limit on the number of tasks that one request moves."""
 
 
 class Rebalance:
@@ -57,7 +54,10 @@ class Rebalance:
         self._seat = seat
 
     async def rebalance(self, request: RebalanceRequest) -> RebalanceResponse:
-        """Return which tasks move, or, on a dry run, would; the loops move them within budgets."""
+        """Evict tasks to even out their spread, or on a dry run only list them.
+
+        The controllers replace the evicted tasks within their disruption budgets.
+        """
         await self._seat.read()
 
         def decide(tx: Editor) -> RebalanceResponse:
@@ -89,7 +89,7 @@ class Nodes:
         )
 
     def _gossip(self, view: View) -> Iterator[NodeGossip]:
-        """Say what this manager's gossip knows of the nodes of the swarm."""
+        """Yield the gossip state of each node, as this manager sees it."""
         hashes = self._lead().liveness.table_hashes
         for node_id, one in self._seat.neighbours.picture.members.items():
             if node_id in view.nodes:
@@ -102,7 +102,7 @@ class Nodes:
                 )
 
     async def explain_network(self, _request: ExplainNetworkRequest) -> ExplainNetworkResponse:
-        """Let every node that is not down probe all others, and what it does for its own."""
+        """Have every node that is not down probe the other nodes and its own data plane."""
         view = await self._seat.read()
         up = [node for node in view.nodes if node.status.state != NODE_STATE_DOWN]
         return await self._lead().probes.run(
@@ -114,7 +114,9 @@ class Nodes:
         return find_node(await self._seat.read(), request.node)
 
     async def update_node(self, request: UpdateNodeRequest) -> Node:
-        """Change what the request sets. A role is followed by the certificate, a bit later."""
+        """Apply the fields that the request sets. After a role change, the node's certificate is
+        renewed shortly afterwards.
+        """
         validate_node_update(request)
 
         def decide(tx: Editor) -> str:
@@ -146,7 +148,7 @@ class Nodes:
         return self._seat.store.view.nodes.get(node_id)
 
     async def remove_node(self, request: RemoveNodeRequest) -> RemoveNodeResponse:
-        """Forget a node. Its certificate is refused from then on, and gossip hears it no more."""
+        """Delete a node. From then on its certificate is rejected and its gossip is ignored."""
 
         def decide(tx: Editor) -> None:
             node = find_node(tx.view, request.node)
@@ -168,6 +170,6 @@ class Nodes:
             )
         if node.status.state != NODE_STATE_DOWN and not force:
             raise WrongState(
-                f"{name} is not down, and its tasks would run on unseen",
+                f"{name} is not down, and its tasks would keep running unmanaged",
                 remedy=f"run swarmpy leave on it, or swarmpy node rm --force {name}",
             )

@@ -1,4 +1,4 @@
-"""Every part of the control API, in one place."""
+"""Lists the handler classes of the control API."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from swarmpy.manager.leader import Lead
 
 
 def control_parts(seat: Seat, lead: Callable[[], Lead], transport: Transport) -> list[object]:
-    """Return what answers service Control, together: each method in exactly one of them."""
+    """Return the handlers of the Control service. Exactly one of them implements each RPC."""
     return [
         *(noun(seat) for noun in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         *(noun(seat) for noun in (Configs, Secrets, Registries, Networks, LoadBalancers)),

@@ -1,8 +1,6 @@
-"""Objects of any stacks, made, changed and removed in one transaction, as manifests name them.
+"""Applies and deletes individual objects, across stacks, in one transaction.
 
-Unlike a stack's deployment this leaves alone what is not named.
-
-Removes single objects of stacks, whichever stacks they are in.
+Unlike a stack deployment, this leaves objects that the request does not name unchanged.
 """
 
 from __future__ import annotations
@@ -34,7 +32,7 @@ from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 CARE = {noun: field for field, noun in FIELDS.items()}
-"""Kind of what is said of a service apart -> field of the service's spec that holds it."""
+"""Kind of object that is stored inside a service (autoscaler, disruption budget) -> spec field."""
 TABLES = {
     "service": "services",
     "cron job": "cron_jobs",
@@ -51,16 +49,16 @@ TABLES = {
     **dict.fromkeys(CARE, "services"),
 }
 SHARED = frozenset({"config", "secret"})
-"""Kinds that services need: they do not go while one that stays does."""
+"""Kinds that cannot be removed while a remaining service references them."""
 
 
 def remove(changes: StackChanges, objects: Iterable[ObjectName]) -> list[StackChange]:
-    """Let objects end and go; return for each whether it is "removed" or was "missing".
+    """Remove objects, and report each as "removed" or "missing".
 
-    A stack takes with it all that is in it, its data, too.
+    Removing a stack removes everything in it, including its volumes.
 
     Raises:
-        InUse: something that stays needs one of them.
+        InUse: a remaining object needs one of them.
     """
     found = {(one.kind, one.name): find_named(changes.tx.view, one) for one in objects}
     there = {key: row for key, row in found.items() if row is not None}
@@ -91,15 +89,15 @@ def _remove_from(changes: StackChanges, stack_id: str, leaving: set[tuple[str, s
     for kind, name in sorted(leaving):
         if kind in SHARED and (kind, name) not in gone:
             raise InUse(
-                f"{kind} {name!r} is used by a service that stays, or by what one was before",
-                remedy="remove or change that first, or in the same command",
+                f"{kind} {name!r} is still used by a service or one of its revisions",
+                remedy="remove or update that service first, or in the same command",
             )
         if kind == "volume":
             _remove_volume(changes.tx, name, {service for _, service in leaving})
 
 
 def _left_alone(view: View, leaving: Collection[tuple[str, str]]) -> list[ServiceSpec]:
-    """Return what services become that stay, and of which something is said no more."""
+    """Return updated specs for remaining services that lose an autoscaler or disruption budget."""
     specs: dict[str, ServiceSpec] = {}
     for kind, name in leaving:
         for row in _said_of(view, kind, name) if kind in CARE else ():
@@ -112,7 +110,7 @@ def _left_alone(view: View, leaving: Collection[tuple[str, str]]) -> list[Servic
 
 
 def _said_of(view: View, kind: str, name: str) -> list[Service]:
-    """Return the services of which something apart, by its own name or by theirs, says this."""
+    """Return the services whose autoscaler or disruption budget matches its or their name."""
     field = CARE[kind]
     return [
         row
@@ -133,10 +131,10 @@ def _remove_volume(tx: Editor, name: str, leaving: Collection[str]) -> None:
 
 
 def find_named(view: View, wanted: ObjectName) -> Any:
-    """Return the row that has, or says, what is named; None when there is none."""
+    """Return the stored object that is or contains the named object, or None."""
     if wanted.kind not in {*TABLES, *CARE}:
         raise InvalidInput(
-            f"kind {wanted.kind!r} is unknown, expected one of {', '.join([*TABLES, *CARE])}"
+            f"unknown kind {wanted.kind!r}: expected one of {', '.join([*TABLES, *CARE])}"
         )
     if wanted.kind in CARE:
         return next(iter(_said_of(view, wanted.kind, wanted.name)), None)
@@ -150,10 +148,10 @@ class Objects:
         self._seat = seat
 
     async def apply_objects(self, request: ApplyObjectsRequest) -> ApplyObjectsResponse:
-        """Make what is missing and change what is there.
+        """Create the objects that are missing and update those that exist.
 
         Raises:
-            AlreadyExists, NotFound: the request's mode forbids the one or the other.
+            AlreadyExists, NotFound: the request's mode does not allow updating, or creating.
         """
 
         def decide(tx: Editor) -> list[StackChange]:
@@ -175,10 +173,10 @@ class Objects:
         return ApplyObjectsResponse(changes=changes, services=services)
 
     async def delete_objects(self, request: DeleteObjectsRequest) -> DeleteObjectsResponse:
-        """Let them end; those that are "missing" are said to be so.
+        """Remove objects. Those that do not exist are reported as "missing".
 
         Raises:
-            InUse: something that stays needs one of them.
+            InUse: a remaining object needs one of them.
         """
 
         def decide(tx: Editor) -> list[StackChange]:
@@ -190,7 +188,7 @@ class Objects:
 
 
 def _change_shared(changes: StackChanges, request: ApplyObjectsRequest) -> list[StackChange]:
-    """Change the roles and bindings of no stack that the request names."""
+    """Apply the request's cluster-wide roles and role bindings."""
     roles, bindings = request.roles, request.role_bindings
     validate_roles(roles, bindings)
     spec = StackSpec(roles=roles, role_bindings=bindings)
@@ -202,7 +200,7 @@ def _change_shared(changes: StackChanges, request: ApplyObjectsRequest) -> list[
 def _change(
     changes: StackChanges, given: StackSpec, request: ApplyObjectsRequest
 ) -> Iterator[StackChange]:
-    """Change one stack; yield what becomes of each object that the request names."""
+    """Apply the objects of one stack, and yield the change for each object in the request."""
     stack = changes.begin(given.name)
     if given.name in request.declared:
         yield _declare(changes.tx, stack, given)
@@ -224,7 +222,7 @@ def _change(
 
 
 def _declare(tx: Editor, stack: Stack, spec: StackSpec) -> StackChange:
-    """Give a stack its labels."""
+    """Set a stack's labels."""
     labels = {NAME_LABEL: spec.name, **spec.labels}
     action = "created" if stack.version == 0 else "unchanged"
     if action == "unchanged" and dict(stack.labels) != labels:
@@ -240,11 +238,11 @@ def _refuse_by_mode(request: ApplyObjectsRequest, changes: list[StackChange]) ->
     missing = [f"{one.kind} {one.name!r}" for one in changes if one.action == "created"]
     if request.mode == APPLY_MODE_CREATE and there:
         raise AlreadyExists(
-            "\n".join(f"{one} exists already" for one in there),
-            remedy="nothing was created; to change what is there: swarmpy apply",
+            "\n".join(f"{one} already exists" for one in there),
+            remedy="nothing was created; to update existing objects: swarmpy apply",
         )
     if request.mode == APPLY_MODE_REPLACE and missing:
         raise NotFound(
-            "\n".join(f"there is no {one}" for one in missing),
-            remedy="nothing was replaced; to make what is missing: swarmpy apply",
+            "\n".join(f"{one} does not exist" for one in missing),
+            remedy="nothing was replaced; to create missing objects: swarmpy apply",
         )

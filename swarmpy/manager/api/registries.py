@@ -1,5 +1,7 @@
-"""Registries: how nodes log in to them. Passwords go to the nodes that pull from there, and
-never come out of this API.
+"""Handlers for registry credentials.
+
+Passwords are sent to the nodes that pull from the registry and are never returned by these
+handlers.
 """
 
 from __future__ import annotations
@@ -24,8 +26,10 @@ class Registries:
         self._seat = seat
 
     async def login_registry(self, request: LoginRegistryRequest) -> RegistryCredential:
-        """Keep how to log in to a registry, instead of what was kept of it. Whether the registry
-        takes it is seen by the node that pulls first: managers may not reach it.
+        """Store or replace the credentials for a registry.
+
+        They are not verified until a node pulls an image, because managers may be unable to reach
+        the registry.
         """
         validate_login(request)
         name = registry_name(request.registry)
@@ -55,7 +59,7 @@ class Registries:
         return ListRegistriesResponse(registries=[without_password(row) for row in rows])
 
     async def logout_registry(self, request: LogoutRegistryRequest) -> LogoutRegistryResponse:
-        """Forget how to log in to a registry. What was pulled stays where it is."""
+        """Delete the credentials for a registry. Images that were already pulled are kept."""
 
         def decide(tx: Editor) -> None:
             name = registry_name(request.registry)
@@ -69,7 +73,7 @@ class Registries:
 
 
 def without_password(row: RegistryCredential) -> RegistryCredential:
-    """Return what may be shown."""
+    """Return a copy of a credential without its password."""
     shown = RegistryCredential()
     shown.CopyFrom(row)
     shown.ClearField("password")

@@ -1,4 +1,4 @@
-"""Updates of services, while they go on and afterwards: back, to a halt, on, and once more."""
+"""Handlers that roll back, pause, resume and restart services, and list their revisions."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ class Rollouts:
         self._seat = seat
 
     async def rollback_service(self, request: RollbackServiceRequest) -> Service:
-        """Return to the spec before the last update, or to that of a revision.
+        """Restore the spec from before the last update, or the spec of a given revision.
 
         Raises:
-            WrongState: there is no spec before.
-            NotFound: there is no such revision, or it refers to what is gone.
+            WrongState: there is no previous spec.
+            NotFound: the revision does not exist, or references a deleted object.
         """
 
         def change(tx: Editor, service: Service) -> None:
@@ -54,7 +54,7 @@ class Rollouts:
         return await edit_service(self._seat, request.service, change)
 
     async def pause_service(self, request: PauseServiceRequest) -> Service:
-        """Let no update of it go on, or begin, until it is resumed."""
+        """Pause the current update, and any later one, until the service is resumed."""
 
         def change(_tx: Editor, service: Service) -> None:
             service.paused = True
@@ -62,7 +62,7 @@ class Rollouts:
         return await edit_service(self._seat, request.service, change)
 
     async def resume_service(self, request: ResumeServiceRequest) -> Service:
-        """Let updates go on, also one that paused because it failed: it gets another try."""
+        """Resume updates. An update that paused because it failed is retried."""
 
         def change(_tx: Editor, service: Service) -> None:
             resume(service, self._seat.now_ms)
@@ -70,7 +70,7 @@ class Rollouts:
         return await edit_service(self._seat, request.service, change)
 
     async def restart_service(self, request: RestartServiceRequest) -> Service:
-        """Replace every task as an update does; a job runs again."""
+        """Replace every task in a rolling update. A job runs again."""
 
         def change(tx: Editor, service: Service) -> None:
             restart(service, tx.view.tasks.by("service_id", service.id))
@@ -90,7 +90,7 @@ def _revision(view: View, service: Service, number: int) -> Revision:
     if found is None:
         there = ", ".join(str(row.number) for row in sorted(rows, key=lambda row: row.number))
         raise NotFound(
-            f"service {service.spec.name!r} has no revision {number}; there are {there or 'none'}",
+            f"service {service.spec.name!r} has no revision {number}; available: {there or 'none'}",
             remedy=f"swarmpy service history {service.spec.name}",
         )
     return found
@@ -99,7 +99,7 @@ def _revision(view: View, service: Service, number: int) -> Revision:
 def _require_previous(service: Service) -> None:
     if not service.HasField("previous_spec"):
         raise WrongState(
-            f"service {service.spec.name!r} has no previous spec to return to",
-            remedy="it was never updated, was rolled back already, or no earlier version came up; "
-            f"for others: swarmpy service history {service.spec.name}",
+            f"service {service.spec.name!r} has no previous spec to roll back to",
+            remedy="it was never updated, was already rolled back, or no earlier version became "
+            f"ready; for other revisions: swarmpy service history {service.spec.name}",
         )

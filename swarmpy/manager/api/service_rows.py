@@ -1,6 +1,7 @@
-"""What happens to a Service row when its spec is set. Pure but for the row it writes to.
+"""Applies spec changes, rollbacks and restarts to a Service object.
 
-Refuses, at once, a published port that another service has: nobody wants to wait for that.
+These functions change only the service that they are given. Conflicts between published ports are
+also checked here, so that a request fails immediately instead of waiting for the allocator.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
 def refuse_taken_ports(
     spec: ServiceSpec, services: Iterable[Service], passed_over: Collection[str]
 ) -> None:
-    """Raise InUse when a mesh port of `spec` is published by another service.
+    """Raise InUse if another service publishes a routing mesh port of `spec`.
 
-    `passed_over` are ids of services that do not stand in the way: the one the spec is for,
-    and those that the same transaction changes or removes. The allocator has the last word.
+    `ignored_ids` are the service that the spec is for, and the services that the same transaction
+    changes or removes. The allocator makes the final decision.
     """
     wanted: dict[tuple[int, int], list[PortConfig]] = {}
     for port in _mesh(spec.endpoint.ports):
@@ -65,7 +66,7 @@ def _mesh(ports: Iterable[PortConfig]) -> Iterator[PortConfig]:
 
 
 def begin(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:
-    """Make a new row ready to be stored: its first version, nothing allocated.
+    """Prepare a new service for storing: spec version 1, with nothing allocated.
 
     `resolved` maps images to the digests that their registries returned.
     """
@@ -81,10 +82,11 @@ def set_spec(
     tasks: Iterable[Task],
     resolved: Mapping[str, str] = NO_DIGESTS,
 ) -> None:
-    """Make `spec` what the service shall be; `tasks` are all it has, `resolved` is as in `begin`.
+    """Set a service's spec. `tasks` are all of its tasks; `resolved` is as in `init_service`.
 
-    Tasks are replaced only when their spec or an image's digest has changed, and ports are looked
-    at again only when what the service publishes has. A new size alone is no new version.
+    Tasks are replaced only if the task spec or an image digest changed, and ports are reallocated
+    only if the endpoint spec changed. Changing only the replica count does not create a new
+    version.
     """
     rows = list(tasks)
     has_new_digest = bool(changed_digests(service, spec, resolved, rows))
@@ -97,8 +99,8 @@ def set_spec(
 
 
 def roll_back(service: Service, digests: Mapping[str, str], now_ms: int) -> None:
-    """Put the previous spec back, with the digests that it ran. Rolling back twice is not rolling
-    forward.
+    """Restore the previous spec and its image digests. A second rollback does not undo
+    the first.
     """
     previous = in_present_size(service, service.previous_spec)
     service.ClearField("previous_spec")
@@ -113,25 +115,25 @@ def return_to(
     tasks: Iterable[Task],
     now_ms: int,
 ) -> None:
-    """Put the spec of a revision back, with the digests that it ran."""
+    """Restore the spec of a revision and its image digests."""
     spec = in_present_size(service, revision)
     _keep_as_previous(service, list(tasks), changes_tasks=True)
     _turn_back(service, spec, digests, now_ms)
 
 
 def resume(service: Service, now_ms: int) -> None:
-    """Let updates go on: those that somebody paused, and one that paused because it failed."""
+    """Resume updates, whether they were paused by a user or by a failure."""
     service.paused = False
     if service.rollout.state == ROLLOUT_STATE_PAUSED:
         service.rollout.state = ROLLOUT_STATE_UPDATING
-        service.rollout.message = "it was resumed"
+        service.rollout.message = "update resumed"
         service.rollout.resumed_at_ms = now_ms
 
 
 def restart(service: Service, tasks: Iterable[Task]) -> None:
-    """Have every task replaced, as an update would; `tasks` are all it has.
+    """Replace every task in a rolling update. `tasks` are all of the service's tasks.
 
-    That is no other version: what a rollback returns to stays what it is.
+    The rollback target does not change.
     """
     _note_success(service, list(tasks))
     spec = ServiceSpec()
@@ -141,8 +143,8 @@ def restart(service: Service, tasks: Iterable[Task]) -> None:
 
 
 def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks: bool) -> None:
-    """Make the version that is about to be replaced the target of a rollback, unless it failed, or
-    it is unproven and an earlier target exists that is safer.
+    """Make the current version the rollback target, unless it failed, or it is unproven and a safer
+    earlier target exists.
     """
     _note_success(service, tasks)
     if service.proven_revision != service.revision:
@@ -157,7 +159,7 @@ def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks:
 
 
 def _note_success(service: Service, tasks: Sequence[Task]) -> None:
-    """Remember that what the service is now has come up, if it has: it is about to change."""
+    """Before a change, mark the current revision as proven if its tasks became ready."""
     if has_come_up(service, tasks) and not has_failed_to_come_up(service, tasks):
         service.proven_revision = service.revision
 
@@ -171,13 +173,13 @@ def _turn_back(
     _replace(service, spec, pins, changes_tasks=changes_tasks)
     if changes_tasks:
         service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
-        service.rollout.message = "rollback was asked for"
+        service.rollout.message = "rollback requested"
         service.rollout.started_at_ms = now_ms
         service.rollout.spec_version = service.spec_version
 
 
 def _replace(service: Service, spec: ServiceSpec, pins: ImagePins, *, changes_tasks: bool) -> None:
-    """Set the spec and its pins; with `changes_tasks`, as a new version that replaces tasks."""
+    """Set the spec and image pins. With `changes_tasks`, start a new spec version."""
     if changes_tasks:
         service.spec_version += 1
         service.ClearField("rollout")

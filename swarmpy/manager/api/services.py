@@ -1,7 +1,4 @@
-"""Services: made, updated, scaled, removed, listed.
-
-Counts, for people, how many of a service's tasks run and how many should.
-"""
+"""Handlers that create, update, scale, remove and list services."""
 
 from __future__ import annotations
 
@@ -51,7 +48,7 @@ from swarmpy.store.view import View
 
 
 def tally_of(view: View, service: Service) -> ServiceTally:
-    """Return a service's tally; one that is being removed wants nothing."""
+    """Count a service's running and desired tasks. A service being removed desires none."""
     tasks = view.tasks.by("service_id", service.id)
     if service.removing:
         wanted = 0
@@ -99,10 +96,10 @@ class Services:
         return self._seat.store.view.services.get(service_id)
 
     async def update_service(self, request: UpdateServiceRequest) -> Service:
-        """Replace the spec. With a version, only if that is still the service's.
+        """Replace the spec.
 
         Raises:
-            Conflict: the service changed since that version.
+            Conflict: the request has a version, and the service has changed since.
         """
         validate_digests(request.image_digests)
 
@@ -126,21 +123,23 @@ class Services:
 
     async def scale_service(self, request: ScaleServiceRequest) -> Service:
         if request.replicas > REPLICAS_MAX:
-            raise InvalidInput(f"replicas: is {request.replicas}, expected at most {REPLICAS_MAX}")
+            raise InvalidInput(
+                f"invalid replicas {request.replicas}: expected at most {REPLICAS_MAX}"
+            )
 
         def change(_tx: Editor, service: Service) -> None:
             if not can_be_scaled(service):
                 raise WrongState(
-                    f"service {service.spec.name!r} is not replicated, stateful or a replicated "
-                    "job, so it has no scale",
+                    f"service {service.spec.name!r} cannot be scaled: it is not replicated, "
+                    "stateful or a replicated job",
                     remedy="see its mode: swarmpy service inspect " + service.spec.name,
                 )
-            resize(service.spec, request.replicas)  # no new version: rollback passes over it
+            resize(service.spec, request.replicas)  # no new version, so a rollback ignores it
 
         return await edit_service(self._seat, request.service, change)
 
     async def remove_service(self, request: RemoveServiceRequest) -> RemoveServiceResponse:
-        """Let its tasks end; then it goes. Asking again does no harm."""
+        """Mark a service for removal. It is deleted once its tasks have stopped. Idempotent."""
 
         def decide(tx: Editor) -> RemoveServiceResponse:
             found = tx.view.services.resolve(request.service)
@@ -168,11 +167,11 @@ class Services:
 async def edit_service(
     seat: Seat, reference: str, change: Callable[[Editor, Service], None]
 ) -> Service:
-    """Change one service in one write; return what it is then.
+    """Change one service in one transaction and return the result.
 
     Raises:
-        NotFound, Ambiguous: the reference names none, or several.
-        InUse: it is being removed.
+        NotFound, Ambiguous: the reference matches no service, or several.
+        InUse: the service is being removed.
     """
 
     def decide(tx: Editor) -> str:
@@ -180,7 +179,7 @@ async def edit_service(
         if found.removing:
             raise InUse(
                 f"service {found.spec.name!r} is being removed",
-                remedy="create it again when it is gone",
+                remedy="create it again after the removal has finished",
             )
         with tx.services.edit(found.id) as service:
             change(tx, service)
@@ -191,7 +190,7 @@ async def edit_service(
 
 
 def names_for(spec: ServiceSpec, view: View) -> Names:
-    """Return what a spec may refer to."""
+    """Return the networks, configs and secrets that a spec's references can resolve to."""
     return Names.of(
         view.networks,
         concerned(view.configs, (), (spec,)),

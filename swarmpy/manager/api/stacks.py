@@ -1,7 +1,4 @@
-"""Stacks: a whole manifest is deployed in one transaction, or not at all.
-
-Changes a stack in one transaction: what there is, what is to become of it, and the writing.
-"""
+"""Handlers for stacks. A manifest is planned and deployed atomically, in one transaction."""
 
 from __future__ import annotations
 
@@ -49,28 +46,28 @@ from swarmpy.store.transaction import Editor
 from swarmpy.store.view import View
 
 NAME_LABEL = "kubernetes.io/metadata.name"
-"""Every stack has it, with its name: network policies of Kubernetes select namespaces by it."""
+"""Holds each stack's name. Kubernetes network policies select namespaces by this label."""
 
 
 @dataclass(frozen=True, slots=True)
 class StackChanges:
-    """One transaction, and why it is made."""
+    """Plans changes to stacks and writes them to one transaction."""
 
     seat: Seat
     tx: Editor
     reason: str = ""
-    """Remembered with the revision of each service that changes."""
+    """Recorded in the revision of each service that changes."""
     made: list[Network] = field(default_factory=list)
-    """Networks of no stack that the transaction makes."""
+    """Cluster-wide networks that the transaction creates."""
 
     def share(self, spec: NetworkSpec) -> None:
-        """Make a network of no stack, unless there is one of its name."""
+        """Create a cluster-wide network, unless one with that name exists."""
         if not self.tx.view.networks.by("name", spec.name):
             row = Network(id=self.seat.ids.new_id(), spec=spec)
             self.made.append(self.tx.networks.create(row))
 
     def begin(self, name: str) -> Stack:
-        """Return the stack of a name, made if there is none. Raises InUse while it is removed."""
+        """Return the named stack, creating it if needed. Raises InUse while it is being removed."""
         named = self.tx.view.stacks.by("name", name)
         if not named:
             row = Stack(id=self.seat.ids.new_id(), name=name, labels={NAME_LABEL: name})
@@ -78,7 +75,7 @@ class StackChanges:
         if named[0].removing:
             raise InUse(
                 f"stack {name!r} is still being removed",
-                remedy=f"deploy again when it is gone: swarmpy stack ps {name}",
+                remedy=f"deploy again after the removal has finished: swarmpy stack ps {name}",
             )
         return named[0]
 
@@ -89,7 +86,8 @@ class StackChanges:
         leaves: Leaves = all_leave,
         digests: Mapping[str, str] = NO_DIGESTS,
     ) -> StackPlan:
-        """Write what makes the stack as `spec` says; return what that is. Raises as `plan`.
+        """Write the changes that make the stack match `spec`, and return the plan. Raises as
+        `plan`.
 
         `digests` maps images to the digests that the services are to run.
         """
@@ -103,9 +101,9 @@ class StackChanges:
         return planned
 
     def end(self, stack: Stack, *, volumes: bool) -> None:
-        """Let all that is in a stack end; then it goes, its data only with `volumes`.
+        """Mark a stack and its workloads for removal. Its volumes are removed only with `volumes`.
 
-        What others use of it is refused before anything ends.
+        If other stacks use any of its objects, this raises before anything is stopped.
         """
         planned = self._plan(StackSpec(name=stack.name), stack.id, all_leave)
         with self.tx.stacks.edit(stack.id) as edited:
@@ -120,7 +118,7 @@ class StackChanges:
 
 
 def _let_end(tx: Editor, planned: StackPlan) -> None:
-    """Have the services and cron jobs that leave end first; they go when nothing of them runs."""
+    """Mark services and cron jobs for removal. They are deleted once their tasks have stopped."""
     for service_id in planned.remove_services:
         with tx.services.edit(service_id) as service:
             service.removing = True
@@ -130,7 +128,7 @@ def _let_end(tx: Editor, planned: StackPlan) -> None:
 
 
 def _present(view: View, spec: StackSpec, stack_id: str, made: Sequence[Network] = ()) -> Present:
-    """Return what the swarm holds that a plan for this stack must know."""
+    """Return the current cluster state that planning this stack needs."""
     configs = [config.name for config in spec.configs]
     secrets = [secret.name for secret in spec.secrets]
     specs = [*spec.services, *(cron_job.job for cron_job in spec.cron_jobs)]
@@ -205,7 +203,7 @@ def _write_rules(tx: Editor, planned: RulePlan) -> None:
 
 
 def _refuse_ports(view: View, planned: StackPlan) -> None:
-    """Raise InUse when a service outside of this deployment has one of its ports."""
+    """Raise InUse if a service outside this deployment publishes one of its ports."""
     updated = {service_id for service_id, _ in planned.update_services}
     passed_over = updated | set(planned.remove_services)
     specs = [service.spec for service in planned.create_services]
@@ -219,10 +217,10 @@ class Stacks:
         self._seat = seat
 
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
-        """Make the stack what its manifest says, or once said; what left it is removed.
+        """Make the stack match a manifest or an earlier revision. Other objects in it are removed.
 
         Raises:
-            Clash: the stack is no longer what the request was decided on.
+            Clash: the stack has changed since the index that the request was planned against.
         """
 
         def decide(tx: Editor) -> DeployStackResponse:
@@ -260,7 +258,9 @@ class Stacks:
         return answer
 
     def _forecast(self, tx: Editor, planned: StackPlan) -> list[TaskForecast]:
-        """Return what a plan that `tx` holds, and will not write, would do to tasks."""
+        """Predict the effect on tasks of a plan that is written to `tx` but will not be
+        committed.
+        """
         ids = [row.id for row in planned.create_services]
         ids += [row_id for row_id, _ in planned.update_services]
         rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]
@@ -298,7 +298,7 @@ class Stacks:
         )
 
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Let its tasks end; then everything in it goes. Asking again does no harm."""
+        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent."""
 
         def decide(tx: Editor) -> None:
             found = tx.view.stacks.resolve(request.stack)
@@ -309,7 +309,9 @@ class Stacks:
 
 
 def _refuse_moved(name: str, index: int, expected: int) -> None:
-    """Raise Clash when a stack is not what somebody saw."""
+    """Raise Clash if the stack's index is not the expected one. An expected index of 0
+    matches any.
+    """
     if expected not in {0, index}:
         raise Clash(
             f"stack {name!r} has changed: its index is {index}, expected {expected}",

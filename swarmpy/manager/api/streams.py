@@ -1,8 +1,6 @@
-"""Relays a client's TCP connection to a task. Task ports accept connections from nodes only.
+"""Streaming handlers that connect a client to a task: exec, logs and port forwarding.
 
-Logs: lines that only the nodes that run the tasks have.
-
-Commands that people run inside a task's container.
+Port forwarding goes through the manager because task ports accept connections only from nodes.
 """
 
 from __future__ import annotations
@@ -35,16 +33,14 @@ class Exec:
         self._lead = lead
 
     async def exec(self, frames: AsyncIterator[ExecClientFrame], send: Send) -> None:
-        """Run a command in a task's container, or take part in what runs there; the first frame
-        says which.
-        """
+        """Run a command in a task's container, or attach to it. The first frame selects which."""
         async for first in frames:
             if not first.start.task_id:
                 break
             task = find_task(await self._seat.read(), first.start.task_id)
             await self._lead().execs.run(task, first.start, frames, send)
             return
-        raise InvalidInput("exec begins with a frame that says which task")
+        raise InvalidInput("the first exec frame must name a task")
 
 
 class Logs:
@@ -53,7 +49,7 @@ class Logs:
         self._lead = lead
 
     async def logs(self, request: LogsRequest, send: Send) -> None:
-        """Send the lines of a service's or a task's containers, also of those that ended."""
+        """Stream the logs of a service's or a task's containers, including those that exited."""
         view = await self._seat.read()
         target = find_target(view, request.target)
         options = LogOptions()
@@ -104,7 +100,7 @@ class PortForward:
                 async with TaskGroup() as group:
                     group.create_task(_to_task(frames, writer))
                     group.create_task(_to_client(reader, send))
-            except* Unavailable as errors:  # the client hung up
+            except* Unavailable as errors:  # the client disconnected
                 raise errors.exceptions[0] from None
 
     async def _connect(
@@ -121,7 +117,7 @@ class PortForward:
                     view.nodes.get(task.node_id).status.address, port
                 )
         except OSError as error:
-            raise Unavailable(f"port {request.port}: {error.strerror or 'no answer'}") from error
+            raise Unavailable(f"port {request.port}: {error.strerror or 'no response'}") from error
 
 
 async def _to_task(frames: AsyncIterator[PortForwardFrame], writer: asyncio.StreamWriter) -> None:

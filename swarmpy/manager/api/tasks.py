@@ -1,8 +1,6 @@
-"""Tasks: listed, looked at and removed. Only control loops make them.
+"""Handlers that list, inspect and remove tasks, explain their placement and measure their usage.
 
-What tasks use now.
-
-Why a task is where it is, or nowhere.
+Only controllers create tasks.
 """
 
 from __future__ import annotations
@@ -55,7 +53,7 @@ class Explain:
 
 
 BETWEEN_S = 1.0
-"""Between the two looks that tell how much of a core is used."""
+"""Time between the two samples from which CPU usage is calculated."""
 
 
 class Usage:
@@ -64,7 +62,7 @@ class Usage:
         self._lead = lead
 
     async def measure_tasks(self, request: MeasureTasksRequest) -> MeasureTasksResponse:
-        """Look twice; tasks that do not run, or that nobody answers for, are left out."""
+        """Return current resource usage. Tasks that are not running or not reported are omitted."""
         wanted = set(request.task_ids)
         view = await self._seat.read()
         tasks = [
@@ -93,9 +91,9 @@ class Tasks:
         self._seat = seat
 
     async def list_tasks(self, request: ListTasksRequest) -> ListTasksResponse:
-        """Return the tasks that fit every filter, oldest first.
+        """Return the tasks that match every filter, oldest first.
 
-        Those that failed and wait for their next try are no history yet.
+        Failed tasks that are waiting for a restart count as current, not as history.
         """
         found = _matching(await self._seat.read(), request)
         tasks = [task for task in found if request.all or is_live(task) or wants_to_run(task)]
@@ -105,7 +103,7 @@ class Tasks:
         return find_task(await self._seat.read(), request.task)
 
     async def remove_task(self, request: RemoveTaskRequest) -> RemoveTaskResponse:
-        """Let it end; then it goes. Its service fills the slot again, if it still wants it."""
+        """Stop and delete a task. Its service replaces it if the slot is still needed."""
         faults = Faults()
         faults.check_duration("stop_grace_s", request.stop_grace_s)
         faults.raise_any()

@@ -1,4 +1,4 @@
-"""Volumes: declared, listed, looked at, and removed when somebody asks and nobody uses them."""
+"""Handlers that create, list, inspect, reattach and remove volumes."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Volumes:
         return self._seat.store.view.volumes.get(volume.id)
 
     async def list_volumes(self, request: ListVolumesRequest) -> ListVolumesResponse:
-        """Return the volumes that fit every filter, with who uses them."""
+        """Return the volumes that match every filter, with their users."""
         view = await self._seat.read()
         rows: Iterable[Volume] = view.volumes
         if request.stack:
@@ -76,10 +76,10 @@ class Volumes:
         return _summary(view, find_volume(view, request.volume))
 
     async def remove_volume(self, request: RemoveVolumeRequest) -> RemoveVolumeResponse:
-        """Have a volume's nodes remove it; one that is down does so when it comes back.
+        """Have the volume's nodes remove it. A node that is down does so when it reconnects.
 
         Raises:
-            InUse: somebody uses it; with `force`, only where a task runs with it.
+            InUse: the volume is in use; with `force`, only if a running task mounts it.
         """
 
         def decide(tx: Editor) -> None:
@@ -110,8 +110,8 @@ class Volumes:
             row = find_volume(view, request.volume)
             if not can_be_reattached(row):
                 raise WrongState(
-                    f"volume {row.spec.name!r} cannot be reattached: only a pinned volume or the "
-                    "volume of one slot can, unless it is being removed",
+                    f"volume {row.spec.name!r} cannot be reattached: it must be a pinned or "
+                    "per-slot volume that is not being removed",
                     remedy="choose one that has a NODE in swarmpy volume ls",
                 )
             node, owner = _find_holder(view, row, request.node), owner_id(row)
@@ -128,7 +128,7 @@ class Volumes:
 
 
 def _find_holder(view: View, row: Volume, reference: str) -> Node:
-    """Return the node that `reference` names. A rejoined machine shares its hostname with its old
+    """Return the node that `reference` names. A rejoined host shares its hostname with its old
     node, so a hostname is looked up among the candidates first, and then the owner.
     """
     for ids in (row.candidate_node_ids, row.node_ids):
@@ -141,12 +141,12 @@ def _find_holder(view: View, row: Volume, reference: str) -> Node:
 
 
 def find_volume(view: View, reference: str) -> Volume:
-    """Return the volume that a person means. Of those with one name, that which stays counts."""
+    """Resolve a volume by name or id, preferring one that is not being removed."""
     return finder(view)(reference) or view.volumes.resolve(reference)
 
 
 def let_go(tx: Editor, row: Volume) -> None:
-    """Mark a volume as removing; tasks that wait for its node are made anew without it."""
+    """Mark a volume for removal, and replace the pending tasks that wait for its node."""
     with tx.volumes.edit(row.id) as volume:
         volume.removing = True
     for node_id in row.node_ids:
@@ -158,21 +158,21 @@ def let_go(tx: Editor, row: Volume) -> None:
 
 
 def let_go_of_service(tx: Editor, service_id: str) -> None:
-    """Let the volumes of a service's slots go with it."""
+    """Mark a service's per-slot volumes for removal."""
     for row in tx.view.volumes.by("service_id", service_id):
         if service_id and not row.removing:
             let_go(tx, row)
 
 
 def let_go_of_stack(tx: Editor, stack_id: str) -> None:
-    """Let all the volumes of a stack go with it."""
+    """Mark all volumes of a stack for removal."""
     for row in tx.view.volumes.by("stack_id", stack_id):
         if stack_id and not row.removing:
             let_go(tx, row)
 
 
 def _summary(view: View, row: Volume) -> VolumeSummary:
-    """Return a volume with who uses it; what is being removed, nobody may use any more."""
+    """Return a volume with its users. A volume that is being removed has none."""
     tasks = sorted(task_name(task) for task in _tasks(view, row))
     users = [] if row.removing else sorted(users_of(view, row))
     return VolumeSummary(volume=row, users=users, tasks=tasks)
@@ -193,7 +193,7 @@ def users_of(view: View, row: Volume) -> set[str]:
 
 
 def _tasks(view: View, row: Volume) -> list[Task]:
-    """Return the tasks with it that have not ended."""
+    """Return the live tasks that mount a volume."""
     return [
         task
         for node_id in row.node_ids
@@ -205,18 +205,17 @@ def _tasks(view: View, row: Volume) -> list[Task]:
 def _refuse_used(summary: VolumeSummary) -> None:
     name = summary.volume.spec.name
     users = ", ".join(summary.users or summary.tasks)
-    remedy = f"update or remove these first; or lose its data: swarmpy volume rm --force {name}"
-    if is_made_for_a_slot(summary.volume):
-        remedy = f"scale or remove these first; or lose its data: swarmpy volume rm --force {name}"
+    first = "scale or remove" if is_made_for_a_slot(summary.volume) else "update or remove"
+    remedy = f"{first} these first, or discard the data: swarmpy volume rm --force {name}"
     raise InUse(f"volume {name!r} is used by {users}", remedy=remedy)
 
 
 def _refuse_running(view: View, row: Volume) -> None:
-    """Raise InUse when a task has it on a node that answers: no engine would remove it."""
+    """Raise InUse if a task mounts the volume on a ready node: the engine could not remove it."""
     for task in _tasks(view, row):
         node = view.nodes.find(task.node_id)
         if node is not None and node.status.state == NODE_STATE_READY:
             raise InUse(
-                f"volume {row.spec.name!r} is used by {task_name(task)}, which runs",
+                f"volume {row.spec.name!r} is used by running task {task_name(task)}",
                 remedy=f"stop it first: swarmpy service scale {task.service_name}=0",
             )

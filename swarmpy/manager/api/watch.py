@@ -1,7 +1,4 @@
-"""Every change of what is asked for, beginning with what is there now.
-
-Events: what happened, for people.
-"""
+"""Handlers that list events and watch objects: the current state first, then every change."""
 
 from __future__ import annotations
 
@@ -30,8 +27,9 @@ class Events:
         self._seat = seat
 
     async def list_events(self, request: ListEventsRequest) -> ListEventsResponse:
-        """Return the events of one object (by id or name; of a service with those of its tasks),
-        or all, oldest first.
+        """Return all events, or those of one object given by id or name, oldest first.
+
+        A service's events include those of its tasks.
         """
         events = (await self._seat.read()).events
         fits = [row for row in events if concerns(row, request.object)]
@@ -39,7 +37,7 @@ class Events:
 
 
 COMMITS_WAITING = 256
-"""For one slow client; past it they become one resync."""
+"""Commits buffered for one slow client. Beyond this they are replaced by one resync."""
 FIELD_OF = {
     "nodes": "node",
     "services": "service",
@@ -59,7 +57,7 @@ FIELD_OF = {
     "stacks": "stack",
     "events": "event",
 }
-"""Tables that may be watched. Clusters and join tokens hold what nobody may see."""
+"""Tables that may be watched. Clusters and join tokens are excluded because they hold secrets."""
 
 
 class Watch:
@@ -67,13 +65,14 @@ class Watch:
         self._seat = seat
 
     async def watch(self, request: WatchRequest, send: Send) -> None:
-        """Send everything that fits, then a batch per commit that touches it, without end. A
-        client that does not keep up is sent everything again.
+        """Send all matching objects, then one batch per commit that changes any, until cancelled.
+
+        A client that falls behind receives the full state again.
         """
         unknown = [table for table in request.tables if table not in FIELD_OF]
         if unknown:
             raise InvalidInput(
-                f"tables: {unknown[0]!r} is unknown, expected some of {', '.join(FIELD_OF)}"
+                f"unknown table {unknown[0]!r}: expected one of {', '.join(FIELD_OF)}"
             )
         interest = Interest(await self._seat.read(), request)
         store = self._seat.store
@@ -85,7 +84,7 @@ class Watch:
 
 
 class Interest:
-    """Which rows one watch is about."""
+    """Selects the objects that one watch covers."""
 
     def __init__(self, view: View, request: WatchRequest) -> None:
         """Raises NotFound when the service or stack does not exist."""
@@ -97,7 +96,7 @@ class Interest:
         self._is_narrow = bool(request.stack or request.service)
 
     def batch(self, view: View, index: int, commit: Commit) -> WatchBatch | None:
-        """Return what a commit means for this watch; None when nothing."""
+        """Return the changes of a commit that match this watch, or None if there are none."""
         if commit.resync:
             return WatchBatch(index=index, resync=True, changes=self._everything(view))
         changes = list(self._changes(view, commit.changes))
@@ -136,7 +135,7 @@ class Interest:
                 return False
 
     def _is_wanted(self, view: View, service_id: str) -> bool:
-        """Remember a stack's services: their tasks may go after them."""
+        """Match a service. Matches are remembered because tasks may outlive their service."""
         service = view.services.find(service_id)
         if service is not None and service.stack_id == self._stack_id != "":
             self._services.add(service_id)

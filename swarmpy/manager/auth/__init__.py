@@ -1,1 +1,1 @@
-"""Authorizes what a transaction writes: references, shared names and pod security."""
+"""Authentication and authorization: node joins, RBAC, admission control and auditing."""

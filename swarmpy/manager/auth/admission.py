@@ -1,8 +1,9 @@
-"""Checks the rows that a transaction writes, before it is committed.
+"""Admission control: checks the objects that a transaction writes, before it is committed.
 
-`Seat.write` and `Seat.dry_run` call `admit`, so no API handler can skip it. Each new row is
-compared with the stored one, and only what it adds needs permission. An account can therefore
-scale or restart an object in which an administrator has put a reference to another namespace.
+`ManagerContext.write` and `ManagerContext.dry_run` call `admit`, so no API handler can skip it.
+Each written object is compared with the stored one, and only what it adds needs permission. An
+account can therefore scale or restart an object in which an administrator has put a reference to
+another namespace.
 """
 
 from __future__ import annotations
@@ -46,13 +47,15 @@ class AccountCall:
 
     request: Any
     authorize: Callable[[View], Rights]
-    """Returns the account's rights in a view. Raises PermissionDenied if they lack the call."""
+    """Returns the account's permissions in a view. Raises PermissionDenied if the call is
+    denied.
+    """
 
 
 CALLER: ContextVar[AccountCall | None] = ContextVar("caller", default=None)
-"""Set for the task that answers an account. None: a manager, or a user of its socket."""
+"""Set in the task that serves an account's call. None for managers and local socket users."""
 ACTOR: ContextVar[str] = ContextVar("actor", default="")
-"""The user whose call is being answered, for revision histories. Empty in controllers."""
+"""The user whose call is being served, for revision histories. Empty in controllers."""
 
 
 def admit(tx: Editor, decide: Callable[[Editor], T]) -> T:
@@ -101,7 +104,7 @@ def _require(rights: Rights, name: str, requirement: Requirement, hint: str = ""
 
 
 def _row_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requirement]:
-    """Yield what a row needs that the stored one does not."""
+    """Yield the requirements of a written object that the stored one does not have."""
     scope = Scope(cluster, cluster.namespaces.of_row(row), name_of(row))
     if old is not None and old.stack_id != row.stack_id:  # a volume of a removed stack is adopted
         for namespace, name in scope.owners(scope.name, [old]):
@@ -132,9 +135,10 @@ def _containers(task: TaskSpec) -> list[ContainerSpec]:
 
 
 def _hide_foreign_objects(cluster: Cluster, rights: Rights, request: Any) -> None:
-    """Refuse a failed request for the secrets and configs that it may not name.
+    """Replace a failed request's error with PermissionDenied if it names forbidden files.
 
-    The original error could reveal whether they exist, or which keys they have.
+    The original error could reveal whether those secrets and configs exist, or which keys they
+    have.
     """
     specs: list[tuple[str, Any]] = []
     if isinstance(request, UpdateServiceRequest):

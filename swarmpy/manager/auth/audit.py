@@ -73,7 +73,7 @@ def audited(
 
 @contextmanager
 def denials_recorded(seat: Seat, method: Method, context: Context, peer: Peer) -> Iterator[None]:
-    """Record it if the block denies a call to a service for nodes."""
+    """Record an audit entry if the block denies a call to a node-facing service."""
     try:
         yield
     except PermissionDenied as error:
@@ -107,7 +107,7 @@ class _Call:
             return self._method.request()
 
     def describe(self, request: bytes) -> None:
-        """Note the caller, verb and objects, unless that was done before."""
+        """Fill in the caller, verb and objects, unless that was already done."""
         if self._entry is not None:
             return
         view, self._entry = self._seat.store.view, self._caller()
@@ -159,7 +159,7 @@ def _address(context: Context) -> str:
 
 
 def _name(view: View, reference: str) -> str:
-    """Return the name of the row with this id, or the reference itself if it is no id."""
+    """Return the name of the object with this id, or the reference itself if it is not an id."""
     if (task := view.tasks.find(reference)) is not None:
         return task_name(task)
     if (node := view.nodes.find(reference)) is not None:

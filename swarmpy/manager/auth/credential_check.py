@@ -1,7 +1,7 @@
-"""Refuses revoked credentials and certificates of a retired CA, also on open connections.
+"""Rejects revoked credentials and certificates from a retired CA, including on open connections.
 
-The leader decides. A manager that forwards a call, and the Kubernetes API port, name the
-caller's certificate in the metadata `FOR_CREDENTIAL`.
+The leader performs the check. A forwarding manager and the Kubernetes API server identify the
+caller's certificate in the `FOR_CREDENTIAL` metadata.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ async def while_valid(
     method: Method,
     answer: Callable[[], Awaitable[bytes | None]],
 ) -> bytes | None:
-    """Answer a call; a streaming one only for as long as the certificate stays valid."""
+    """Serve a call. A streaming call is aborted as soon as the certificate becomes invalid."""
     require_valid(seat.store.view, certificate)
     # A connection can outlive its certificate, and with it the record of its revocation.
     if 0 < certificate.expires_at_s < seat.clock.now():

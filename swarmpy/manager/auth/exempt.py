@@ -1,7 +1,7 @@
 """The fields that accounts can write and that need no rule in rules.py, each with the reason.
 
-A new field must be added here or get a rule: tests/manager/test_field_rules.py walks the protobuf
-descriptors and fails otherwise.
+A new field must be added here or get a rule: tests/manager/auth/test_field_rules.py walks the
+protobuf descriptors and fails otherwise.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ADMINISTRATORS_ONLY = frozenset(
         "StackSpec.networks",
     }
 )
-"""manager/auth/rbac.py refuses these to other accounts, so their messages are not listed."""
+"""manager/auth/rbac.py denies these to other accounts, so their messages are not listed."""
 
 EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
@@ -42,10 +42,10 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceCare": "stack",
         "ServiceSpec": "kind",
     },
-    "Checked on the namespace's row, in admission.py and pod_security.py.": {
+    "Checked on the namespace object, in admission.py and pod_security.py.": {
         "StackSpec": "name labels",
     },
-    "Names something on the node. The Pod Security Standards decide: see core/auth/pod_security.py.": {
+    "Names something on the node. Checked by the Pod Security Standards (core/auth).": {
         "ContainerSpec": "user cap_add cap_drop devices log_driver log_options run_as_non_root",
         "HostOptions": (
             "privileged security_options sysctls ipc pid uts user_namespace cgroup cgroup_parent "
@@ -88,7 +88,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "LoadBalancerSpec": "external_name",
         "Redirect": "regex replacement",
     },
-    "Needs the cluster-wide right to create networks; overlapping subnets are refused.": {
+    "Needs the cluster-wide permission to create networks; overlapping subnets are rejected.": {
         "NetworkSpec": "driver subnet ipv6_subnet",
     },
     "Managers do not act on it. Clients turn Traefik labels into routes, which have rules.": {

@@ -1,16 +1,14 @@
-"""Answers nodes that have no valid certificate, on the cluster port ("swarmpy-join/1").
+"""The join protocol ("swarmpy-join/1" on the cluster port): issues certificates to nodes.
 
 joiner                          manager
-  <── JoinOffer (CA certificate)    the joiner compares it with its token's digest,
-  ──> JoinRequest (token, CSR)      and only then shows its secret
-  <── JoinResponse                  a certificate, or why not
+  <── JoinOffer (CA certificate)    the joiner checks it against the digest in its token
+  ──> JoinRequest (token, CSR)      before it sends the token's secret
+  <── JoinResponse                  a certificate or an error
 
-A member whose certificate has expired sends that certificate and a proof of possession instead
-of a token, or together with a token that was created for it.
+A member whose certificate has expired sends that certificate and a proof of possession instead of a
+token, or together with a token that was created for it.
 
-Issues certificates over the join protocol: to new nodes, and to members whose own expired.
-
-Forgets join tokens a day after their end; until then `token ls` says why one was refused.
+Expired tokens are kept for a day, so that `token ls` can show why one was rejected.
 """
 
 from __future__ import annotations
@@ -72,7 +70,7 @@ KEPT_MS = 24 * 3600 * 1000
 
 
 class ExpiredTokens(ControlLoop):
-    """Keys are token ids."""
+    """Deletes join tokens a day after they expire. Keys are token ids."""
 
     tables = ("join_tokens",)
 
@@ -93,11 +91,11 @@ class ExpiredTokens(ControlLoop):
 
 
 CERTIFICATE_TTL_S = 90 * 86400.0
-REMEDY = "make a new one on a manager: swarmpy token create"
+REMEDY = "create a new token on a manager: swarmpy token create"
 
 
 class Enrollment:
-    """For the leader: who leads not asks it."""
+    """Issues node certificates. Runs on the leader; followers forward joins to it."""
 
     def __init__(self, seat: Seat) -> None:
         self._seat = seat
@@ -105,21 +103,21 @@ class Enrollment:
     async def admit(self, request: JoinRequest) -> JoinResponse:
         """Return a certificate for a new node, or for the member whose certificate is presented.
 
-        A token is used up once. Nothing is written when the request is refused.
+        A successful request consumes one use of the token. A rejected request writes nothing.
 
         Raises:
-            TokenRefused: unknown, expired, used up, or meant for another node.
-            PermissionDenied: the proof of possession is invalid, the node was removed, or the
-                grace period is over and there is no token.
-            WrongState: the clocks are too far apart, or the protocol versions are incompatible.
-            InvalidInput: the certificate request is faulty.
-            NotLeader, OutcomeUnknown: as every write.
+            TokenRefused: the token is unknown, expired, used up, or meant for another node.
+            PermissionDenied: the proof of possession is invalid, the node was removed, or the grace
+                period is over and there is no token.
+            WrongState: the clock skew is too large, or the protocol versions are incompatible.
+            InvalidInput: the certificate signing request is invalid.
+            NotLeader, OutcomeUnknown: as for any write.
         """
         self._check_clock(request)
         is_rotating = self._seat.store.view.cluster.HasField("ca_rotation")
         if is_rotating and not is_upgraded(request.protocols):
             raise WrongState(
-                "the swarm is rotating its CA, which this node's version cannot take part in",
+                "the swarm is rotating its CA, which this node's version does not support",
                 remedy="upgrade this node, or join when the rotation has finished",
             )
         if request.expired_certificate_pem:
@@ -142,7 +140,7 @@ class Enrollment:
             with tx.join_tokens.edit(token.id) as used:
                 used.uses_left -= 1
             node = tx.nodes.create(_new_node(node_id, role, seat.now_ms))
-            tell_of_node(seat, tx, node, "NodeJoined", f"with token {token.id}")
+            tell_of_node(seat, tx, node, "NodeJoined", f"joined with token {token.id}")
             return self._response(node_id, role, certificate_pem)
 
         return await seat.write(decide)
@@ -194,9 +192,9 @@ class Enrollment:
         if abs(skew_s) > limit_s:
             raise WrongState(
                 f"the joining node's clock is {abs(skew_s):.0f} s "
-                f"{'ahead of' if skew_s > 0 else 'behind'} the manager's; {limit_s:.0f} s are "
-                "allowed, because certificates are checked against the clock",
-                remedy="set both clocks (NTP), then join again; the token is still good",
+                f"{'ahead of' if skew_s > 0 else 'behind'} the manager's; the limit is "
+                f"{limit_s:.0f} s, because certificate validation depends on the clock",
+                remedy="synchronize both clocks (NTP), then join again; the token is still valid",
             )
 
     def _members(self) -> list[QuorumMember]:
@@ -219,10 +217,10 @@ def _check_grace(view: View, node: Node, proven: ProvenNode, now_s: float) -> No
 
 
 def usable_token(view: View, request: JoinRequest, now_ms: int, node_id: str = "") -> JoinToken:
-    """Return the token that a request shows. Raises TokenRefused.
+    """Return the token that a request presents. Raises TokenRefused.
 
-    `node_id` is the member that wants to rejoin, or empty for a new node.
-    Only who knows the secret learns what is wrong with a token.
+    `node_id` is the member that wants to rejoin, or empty for a new node. The reason for a
+    rejection is revealed only to a caller that has the token's secret.
     """
     token = view.join_tokens.find(request.token_id)
     if token is None or not matches(request.secret, token.secret_hash):
@@ -247,7 +245,7 @@ def usable_token(view: View, request: JoinRequest, now_ms: int, node_id: str = "
 
 
 def sign(seat: Seat, csr_pem: bytes, node_id: str, role: NodeRole.ValueType) -> bytes:
-    """Return a certificate of this swarm. Raises InvalidInput for a faulty request."""
+    """Sign a node certificate with the cluster CA. Raises InvalidInput for an invalid CSR."""
     cluster = seat.store.view.cluster
     return seat.authority().sign(
         csr_pem,
@@ -265,7 +263,7 @@ def _new_node(node_id: str, role: NodeRole.ValueType, now_ms: int) -> Node:
         spec=NodeSpec(role=role, availability=AVAILABILITY_ACTIVE),
         status=NodeStatus(
             state=NODE_STATE_UNKNOWN,
-            message="joined; its agent has not called yet",
+            message="joined; waiting for the agent to connect",
             since_ms=now_ms,
         ),
         role=role,
@@ -282,14 +280,14 @@ HOSTS_REMEMBERED = 1024
 
 
 class FailedJoins:
-    """Counts failed joins per host; five within a minute make it wait."""
+    """Rate-limits joins: a host with five failures within a minute must wait."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._failures: OrderedDict[str, list[float]] = OrderedDict()
 
     def note(self, host: str) -> None:
-        """Count one more failure of `host`."""
+        """Record a failed join from `host`."""
         self._failures[host] = [*self._recent(host), self._clock.monotonic()]
         self._failures.move_to_end(host)
         if len(self._failures) > HOSTS_REMEMBERED:
@@ -300,7 +298,7 @@ class FailedJoins:
         if len(self._recent(host)) >= FAILURES_ALLOWED:
             raise PermissionDenied(
                 f"{FAILURES_ALLOWED} joins from {host} were refused within a minute",
-                remedy="wait a minute, then join with a token that is good",
+                remedy="wait a minute, then join with a valid token",
             )
 
     def _recent(self, host: str) -> list[float]:
@@ -309,21 +307,21 @@ class FailedJoins:
 
 
 class AtHome(Protocol):
-    """Awaits work on the loop that the store lives on."""
+    """Runs a coroutine on the event loop that owns the store."""
 
     async def __call__(self, work: Coroutine[Any, Any, T], /) -> T: ...
 
 
 async def here(work: Coroutine[Any, Any, T]) -> T:
-    """Await work where it is: the port is served by the store's own loop."""
+    """Await a coroutine directly, for when the store's event loop also serves the port."""
     return await work
 
 
 class JoinServer:
-    """Serves joins on every manager; one that does not lead asks the leader."""
+    """Serves the join protocol on every manager. Followers forward requests to the leader."""
 
     def __init__(self, seat: Seat, transport: Transport, at_home: AtHome = here) -> None:
-        """`handle` may run on another loop than the store's; then `at_home` leads back to it."""
+        """If `handle` runs on another event loop, `on_store_loop` must switch to the store's."""
         self._seat = seat
         self._transport = transport
         self._at_home = at_home
@@ -332,11 +330,11 @@ class JoinServer:
     async def handle(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, _peer: Peer | None
     ) -> None:
-        """Serve one connection. Its caller closes it.
+        """Serve one connection. The caller closes it.
 
         Raises:
-            OSError, asyncio.IncompleteReadError: the joiner hung up.
-            SwarmPyError: it sent something else, or nothing in time.
+            OSError, asyncio.IncompleteReadError: the joining node disconnected.
+            SwarmPyError: it sent an invalid frame, or timed out.
         """
         host = _host_of(writer)
         try:
@@ -345,7 +343,7 @@ class JoinServer:
                 request = await read_frame(reader, JoinRequest)
                 await write_frame(writer, await self._at_home(self._answer(host, request)))
         except TimeoutError as error:
-            raise Unavailable(f"a join from {host} took too long") from error
+            raise Unavailable(f"the join from {host} timed out") from error
 
     async def _offer(self) -> JoinOffer:
         cluster = self._seat.store.view.cluster
@@ -355,7 +353,8 @@ class JoinServer:
         )
 
     async def _answer(self, host: str, request: JoinRequest) -> JoinResponse:
-        # Renewals guess no secret, and daemons repeat them: they must not lock out `rejoin`.
+        # Renewals cannot guess a secret and daemons retry them, so they are not rate-limited.
+        # Otherwise they could lock out `rejoin`.
         is_limited = bool(request.token_id) or not request.expired_certificate_pem
         try:
             if is_limited:
@@ -379,7 +378,13 @@ class JoinServer:
         entry.credential = printable(request.token_id)
         conclude(entry, error)
         if error is not None:
-            entry.outcome = AUDIT_OUTCOME_DENIED  # anybody can cause these, so they rotate apart
+            # TokenExpiryController KEPT_MS EXPIRED_TOKEN_RETENTION_MS FailedJoins JoinRateLimiter
+            # FailedJoins.note record_failure FAILURES_ALLOWED MAX_FAILURES FAILURES_FORGOTTEN_S
+            # FAILURE_WINDOW_S HOSTS_REMEMBERED MAX_TRACKED_HOSTS AtHome StoreLoopRunner here
+            # run_inline *(at_home) on_store_loop *._at_home _on_store_loop *._failed _rate_limiter
+            # JoinServer._answer _respond *(answer) response *(forget_at_ms) delete_at_ms sign
+            # sign_node_certificate *(work) coroutine
+            entry.outcome = AUDIT_OUTCOME_DENIED
         self._seat.record(entry)
 
     async def _admit(self, request: JoinRequest) -> JoinResponse:

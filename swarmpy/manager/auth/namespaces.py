@@ -1,4 +1,4 @@
-"""Finds the namespace that a row or a name belongs to."""
+"""Finds the namespace that an object or a name belongs to."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ class Namespaces:
         return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
 
     def of_row(self, row: Any) -> str:
-        """Return a row's namespace. A volume that outlived its stack is judged by its name."""
+        """Return an object's namespace. For a volume that outlived its stack, use its
+        name prefix.
+        """
         if not row.stack_id:
             return NO_STACK
         stack = self.find(row.stack_id)
@@ -47,5 +49,5 @@ class Namespaces:
 
 
 def name_of(row: Any) -> str:
-    """Return the name that references use for a row."""
+    """Return the name by which references refer to an object."""
     return family_of(row) if isinstance(row, Config | Secret) else str(row.spec.name)

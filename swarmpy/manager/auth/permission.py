@@ -1,4 +1,4 @@
-"""Who may call what: the control API is for managers, the dispatcher for nodes that belong."""
+"""Checks callers by role: the control API is for managers, and the dispatcher for member nodes."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from swarmpy.store.view import View
 
 
 def require_control(view: View, peer: Peer) -> None:
-    """Let through local callers and managers, also by what the swarm says of them now: a
-    demoted manager's certificate is good for a while yet. What accounts may do is looked up
-    where calls are answered.
+    """Allow local callers, accounts and current managers.
+
+    The stored role is checked too, because a demoted manager's certificate stays valid for a while.
+    Accounts are authorized later, by the leader.
 
     Raises:
-        PermissionDenied
+        PermissionDenied: the caller is none of these.
     """
     if peer.local or peer.account_id:
         return
@@ -23,13 +24,13 @@ def require_control(view: View, peer: Peer) -> None:
     if peer.is_manager and node is not None and node.spec.role == NODE_ROLE_MANAGER:
         return
     raise PermissionDenied(
-        "a worker's certificate does not open the control API",
-        remedy="call a manager's socket, or promote this node: swarmpy node promote NODE",
+        "a worker's certificate does not grant access to the control API",
+        remedy="use a manager's socket, or promote this node: swarmpy node promote NODE",
     )
 
 
 def require_manager(view: View, peer: Peer) -> Node:
-    """Return the node row of another manager that calls. Raises PermissionDenied."""
+    """Return the calling manager's node. Raises PermissionDenied."""
     node = require_node(view, peer)
     if not peer.is_manager or node.spec.role != NODE_ROLE_MANAGER:
         raise PermissionDenied(
@@ -40,22 +41,22 @@ def require_manager(view: View, peer: Peer) -> Node:
 
 
 def require_node(view: View, peer: Peer) -> Node:
-    """Return the node row of who calls.
+    """Return the calling node.
 
     Raises:
-        PermissionDenied: it shows no certificate, or was removed from the swarm.
+        PermissionDenied: the caller has no node certificate, or was removed from the swarm.
     """
     if not peer.node_id:
-        raise PermissionDenied("this call is for nodes, and the caller shows no certificate")
+        raise PermissionDenied("this call requires a node certificate")
     return require_member(view, peer.node_id)
 
 
 def require_member(view: View, node_id: str) -> Node:
-    """Return the row of a node. Raises PermissionDenied if it was removed from the swarm."""
+    """Return a node. Raises PermissionDenied if it was removed from the swarm."""
     node = view.nodes.find(node_id)
     if node is None:
         raise PermissionDenied(
-            f"node {node_id} does not belong to this swarm any more",
+            f"node {node_id} is no longer a member of this swarm",
             remedy="on that node: swarmpy leave, then swarmpy join with a new token",
         )
     return node

@@ -1,8 +1,8 @@
 """Applies the Pod Security Standards to the workloads, volumes and namespaces being written.
 
-A namespace's enforce label binds every caller. Without it, the cluster's default binds accounts
-that are not cluster administrators. A workload is checked when its task template changes, so
-existing workloads keep running and can be scaled and restarted.
+A namespace's enforce label applies to every caller. Without it, the cluster's default applies to
+accounts that are not cluster administrators. A workload is checked when its task template changes,
+so existing workloads keep running and can be scaled and restarted.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def _namespace(cluster: Cluster, row: Workload | Volume) -> Stack:
 
 
 def _enforced(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
-    """Return the level that binds the caller for a row; "" for privileged."""
+    """Return the level that applies to the caller for an object, or "" for privileged."""
     level = level_of(_namespace(cluster, row).labels, ENFORCE_LABEL)
     if not level and not is_administrator:
         level = cluster.view.cluster.spec.default_pod_security
@@ -111,7 +111,7 @@ def _violations(cluster: Cluster, row: Workload | Volume, level: str) -> list[st
 
 
 def _check(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
-    """Return the level that a row was admitted under. Raises PermissionDenied."""
+    """Return the level that an object is admitted under. Raises PermissionDenied."""
     namespace, name = _namespace(cluster, row), row.spec.name
     level = _enforced(cluster, row, is_administrator=is_administrator)
     if found := _violations(cluster, row, level):
@@ -169,7 +169,7 @@ def _weakened(stack: Stack, label: str) -> PermissionDenied:
 
 
 def _warn_of_existing(cluster: Cluster, stack: Stack, level: str) -> None:
-    """Name the workloads that keep running although they violate a new level."""
+    """Warn about existing workloads that violate a new level and keep running."""
     view = cluster.view
     rows: list[Workload] = [*view.services, *view.cron_jobs]
     for row in rows:

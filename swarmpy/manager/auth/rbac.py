@@ -1,10 +1,8 @@
-"""Holds calls of accounts to their rights. They are looked up anew for each call, and for each
-batch of a watch: what is taken away is gone at once.
+"""RBAC for the control API: the permissions that each call requires, and filtering of watches.
 
-What each call of the control API needs to be allowed to somebody who is no node.
-
-A call that is not here is for those who may do everything. What the written objects refer to is
-checked in the transaction: see manager/authorization/.
+Permissions are evaluated for every call and every watch batch, so revoking one takes effect
+immediately. A call that is not listed here requires a cluster administrator. References inside
+written objects are checked in the transaction: see admission.py.
 """
 
 from __future__ import annotations
@@ -75,23 +73,23 @@ RESOURCE_OF: Mapping[str, str] = {
     "network_policies": "networkpolicies",
     "accounts": "serviceaccounts",
 }
-"""Field of a stack's spec, and table -> the resource that its rows are. Whoever writes roles could
-allow himself everything, so those are not here.
+"""Stack spec field or table -> its RBAC resource. Roles and bindings are omitted, because an
+account that can write them could grant itself any permission.
 """
 SAID = {
     "autoscaler": "horizontalpodautoscalers",
     "disruption budget": "poddisruptionbudgets",
 }
-"""What is only said of a service -> its resource."""
+"""Kind of object that is stored inside a service -> its RBAC resource."""
 
 
 def needs_of(view: View, call: str, request: Any) -> Iterable[AccessQuestion]:
-    """Return what must be allowed for a call. Raises NotFound when it is about nothing."""
+    """Return the permissions that a call requires. Raises NotFound if its target is missing."""
     return NEEDS[call](view, request) if call in NEEDS else (EVERYTHING,)
 
 
 def namespace_of(view: View, row: Any) -> str:
-    """Return the namespace of a row; "" of what is in none."""
+    """Return an object's namespace, or "" if it is cluster-scoped."""
     match row:
         case Stack():
             return row.name
@@ -110,7 +108,7 @@ def namespace_of(view: View, row: Any) -> str:
 
 
 def about(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
-    """Ask for the right to do something to what a row is."""
+    """Return the permission to apply `verb` to an object."""
     namespace = namespace_of(view, row)
     match row:
         case Task():
@@ -124,7 +122,7 @@ def about(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
 
 
 def resource_in(table: str, row: Any) -> str | None:
-    """Return the resource that a row is; None where writing it takes all rights."""
+    """Return an object's RBAC resource, or None if only administrators may write it."""
     match row:
         case Service():
             return resource_of(row)
@@ -257,11 +255,11 @@ CONTENT = {
     "revisions": ("spec",),
     "cron_jobs": ("spec.job",),
 }
-"""Table -> fields that say what containers are given: for who may read workloads."""
+"""Table -> fields that hold container specs. Only accounts that may read workloads see them."""
 
 
 def rights_of(view: View, account: Account) -> Rights:
-    """Return what the swarm says now that an account may do."""
+    """Return an account's current permissions."""
     return rights_of_user(view, user_of(view, account))
 
 
@@ -272,7 +270,7 @@ def user_of(view: View, account: Account) -> str:
 
 
 def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
-    """Return the rights of a user name, which needs no account: bindings may name any user."""
+    """Return a user's permissions. No account is needed, because bindings may name any user."""
     bindings = [
         (namespace_of(view, row) if row.stack_id else "", row.spec) for row in view.role_bindings
     ]
@@ -282,7 +280,7 @@ def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Rights:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """A caller whose rights are limited: an account, or a caller that impersonates a user."""
+    """A caller that is subject to RBAC: an account, or a caller that impersonates a user."""
 
     account_id: str
     """Empty for an administrator."""
@@ -308,25 +306,25 @@ class Subject:
 
 
 def find_account(view: View, reference: str) -> Account:
-    """Return the account of this id, prefix of an id, name, or name of a user. Raises NotFound."""
+    """Return the account with this id, id prefix, name or user name. Raises NotFound."""
     stored_name = reference.removeprefix(USER).replace(":", "_", 1)
     try:
         return view.accounts.resolve(stored_name)
     except NotFound as error:
         raise NotFound(
-            f"there is no account {reference}", remedy="swarmpy get serviceaccounts -A"
+            f"account {reference} does not exist", remedy="swarmpy get serviceaccounts -A"
         ) from error
 
 
 async def let_in(
     seat: Seat, subject: Subject, method: Method, request: Any, send: Send
 ) -> tuple[Any, Send]:
-    """Return the request and the way back of a call that an account may make.
+    """Authorize a call, and return the request and the `send` function to serve it with.
 
-    From then on, every write of the calling task is authorized for that account.
+    Every later write of the calling task is authorized for the same subject.
 
     Raises:
-        PermissionDenied: it may not, or is not there any more.
+        PermissionDenied: the account lacks a permission, or was deleted.
     """
     view = await seat.read()
     if method.streams_request:
@@ -354,19 +352,21 @@ async def let_in(
 
 
 def _present(view: View, account_id: str) -> Account:
-    """Return the account of a certificate. Raises PermissionDenied when it was removed."""
+    """Return the account of a certificate. Raises PermissionDenied if it was deleted."""
     account = view.accounts.find(account_id)
     if account is None:
         raise PermissionDenied(
-            "the account of this certificate is not there any more",
-            remedy="ask for another: swarmpy kubectl create token NAME",
+            "the account of this certificate no longer exists",
+            remedy="ask an administrator for another credential: swarmpy kubectl create token NAME",
         )
     return account
 
 
 def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
-    """Return what an account may see of a batch: rows of which it may read what they are made into,
-    and of others that belong to these what says who they are.
+    """Filter a watch batch for an account.
+
+    It gets the objects whose Kubernetes resources it may read. Workloads that it needs only as
+    related objects are included without their container specs.
     """
 
     @cache
@@ -382,7 +382,7 @@ def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
     for change in batch.changes:
         field = change.WhichOneof("row")
         if field is None or field == "removed":
-            seen.changes.append(change)  # an id says nothing to who never saw its row
+            seen.changes.append(change)  # an id alone reveals nothing
             continue
         table, row = BY_FIELD[field].name, getattr(change, field)
         namespace = namespace_of(view, row)
@@ -402,13 +402,13 @@ def readable(view: View, rights: Rights, batch: WatchBatch) -> WatchBatch:
 
 
 def _is_named(view: View, rights: Rights, table: str, row: Any) -> bool:
-    """Say whether a rule allows to read this very object."""
+    """Return whether a rule allows reading this particular object."""
     resource = resource_in(table, row)
     return resource is not None and rights.allow(about(view, "get", resource, row))
 
 
 def _address(node: Node) -> Node:
-    """Return what a pod says of its node."""
+    """Return only the node fields that a pod's status exposes."""
     return Node(
         id=node.id,
         description=NodeDescription(hostname=node.description.hostname),

@@ -138,7 +138,7 @@ def _environment(scope: Scope, source: EnvironmentSource) -> Requirements:
 
 
 def _file(scope: Scope, kind: str, reference: FileReference) -> Requirements:
-    """Both the id and the name count: which one is used depends on the reference and on time."""
+    """Check both the id and the name: which one is used depends on the reference and can change."""
     table, resource = ("secrets", "secrets") if kind == "secret" else ("configs", "configmaps")
     owners = []
     if reference.name:
@@ -204,7 +204,7 @@ def _dependency(scope: Scope, dependency: Dependency) -> Requirements:
 
 @rule("TaskAffinity", "service")
 def _affinity(scope: Scope, term: TaskAffinity) -> Requirements:
-    """Required anti-affinity also keeps the other service's tasks away."""
+    """Required anti-affinity also restricts where the other service's tasks can run."""
     if (target := term.service) and target != scope.name:
         for namespace, name in scope.owners(target, scope.cluster.named("services", target)):
             yield Requirement(f"affinity to {target!r}", "update", "services", namespace, name)
@@ -212,8 +212,8 @@ def _affinity(scope: Scope, term: TaskAffinity) -> Requirements:
 
 @rule("TaskSpec", "labels ContainerSpec.labels LoadBalancerSpec.selector")
 def _selected_labels(scope: Scope, task: TaskSpec) -> Requirements:
-    """A load balancer in a stack selects only in that stack. One in no stack, which accounts
-    cannot write, selects in all of them.
+    """A stack's load balancer selects tasks only in that stack. A cluster-wide one, which accounts
+    cannot write, selects tasks in all stacks.
     """
     if scope.namespace == NO_STACK:
         return
@@ -228,7 +228,7 @@ def _selected_labels(scope: Scope, task: TaskSpec) -> Requirements:
 
 
 def _is_shared(network: Network) -> bool:
-    """Every namespace may join these. Pod security decides about the host network."""
+    """Every namespace may join these networks. Pod security restricts the host network."""
     spec = network.spec
     return not network.stack_id and (spec.name == POD_NETWORK or spec.driver == "host")
 
@@ -251,7 +251,7 @@ def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
     "name StatefulMode.hostname ContainerSpec.hostname NetworkAttachment.aliases",
 )
 def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
-    """The engine answers for a container's hostname before the cluster's name server is asked."""
+    """The engine resolves a container's hostname before the cluster DNS server is queried."""
     hostnames = [scope.expanded(one.hostname) for one in all_containers(spec.task)]
     if spec.stateful.hostname:
         hostnames.append(f"{spec.stateful.hostname}-{VARIABLE}")
@@ -266,9 +266,9 @@ def _balancer_dns_names(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
 def _dns_names(
     scope: Scope, attachments: Iterable[NetworkAttachment], hostnames: list[str]
 ) -> Requirements:
-    """Check the names that an object answers to on networks which other namespaces are on.
+    """Check an object's DNS names on networks that it shares with other namespaces.
 
-    Its short name may be used elsewhere too, because each namespace finds its own object first.
+    Its short name may be used elsewhere too, because each namespace resolves its own object first.
     """
     short_name = scope.name.removeprefix(f"{scope.namespace}_").lower()
     for attachment in attachments:
@@ -308,12 +308,12 @@ def _is_outside(scope: Scope, name: str) -> bool:
     if "." not in name:
         return False
     last = name.rpartition(".")[2]
-    is_version = last[:1].isdecimal()  # as in "web-v1.2"; no top-level domain starts so
+    is_version = last[:1].isdecimal()  # as in "web-v1.2"; no TLD starts with a digit
     return last in others or not is_version
 
 
 def _names_on(scope: Scope, networks: list[Network]) -> set[str]:
-    """Return the names that objects of other namespaces answer to on these networks."""
+    """Return the DNS names of other namespaces' objects on these networks."""
     references = {one for network in networks for one in (network.id, network.spec.name)}
     names: set[str] = set()
     for table in ("services", "load_balancers"):
@@ -349,13 +349,13 @@ def _balancer_ports(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
 
 
 def _external_address(scope: Scope, address: str) -> Requirement:
-    """Nodes intercept all traffic to the address, whoever it belongs to (CVE-2020-8554)."""
+    """Nodes intercept all traffic to the address, regardless of its owner (CVE-2020-8554)."""
     reason = f"external address {address}"
     return Requirement(reason, USE, "externaladdresses", scope.namespace, address)
 
 
 def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) -> Requirements:
-    """Host ports may repeat among themselves: the scheduler puts them on different nodes."""
+    """Several services may use the same host port: the scheduler puts them on different nodes."""
     if not number:
         return
     is_ingress = protocol == PROTOCOL_TCP and number in INGRESS_PORTS
@@ -376,7 +376,7 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
 
 @rule("RouteSpec", "matches priority HttpMatch.hosts RouteTls.acme RouteTls.cluster")
 def _hosts(scope: Scope, spec: RouteSpec) -> Requirements:
-    """A second claim that an administrator deployed can be kept, but not widened."""
+    """A conflicting host claim that an administrator deployed can be kept, but not widened."""
     for pattern, match in patterns_of(spec):
         wanted = "a route without a host" if pattern == ANY_HOST else f"host {pattern!r}"
         terms = RouteSpec(priority=spec.priority, tls=spec.tls, matches=[HttpMatch()])
@@ -394,7 +394,7 @@ def _hosts(scope: Scope, spec: RouteSpec) -> Requirements:
 
 @rule("RouteSpec", "RouteBackend.service RouteTls.secret")
 def _route_targets(scope: Scope, spec: RouteSpec) -> Requirements:
-    """A route decides who reaches its backends and mirrors, so any change needs permission."""
+    """A route controls access to its backends and mirrors, so any change needs permission."""
     terms = RouteSpec()
     terms.CopyFrom(spec)
     terms.ClearField("labels")

@@ -1,4 +1,4 @@
-"""What a rule works with: the cluster as a transaction leaves it, seen from one namespace."""
+"""The input of admission rules: the cluster state after a transaction, seen from one namespace."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ from swarmpy.store.tables import BY_NAME
 from swarmpy.store.transaction import Editor
 
 VARIABLE = "\0"
-"""Stands for the part of a template that is known only on the node."""
+"""Placeholder for the part of a template that is expanded only on the node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """A permission that a spec needs beyond the right to write its own object.
+    """A permission that a spec needs in addition to the permission to write its own object.
 
-    An update needs only the requirements that the stored spec does not have already.
+    An update needs only the requirements that the stored spec does not already have.
     """
 
     reason: str
-    """What in the spec needs it: "secret 'b_pw'"."""
+    """The part of the spec that needs it, for example "secret 'b_pw'"."""
     verb: str = EVERYTHING.verb
     resource: str = EVERYTHING.resource
     namespace: str = ""
     name: str = ""
     remedy: str = ""
-    """For what only cluster administrators may do."""
+    """The hint to show if only cluster administrators have the permission."""
     terms: bytes = b""
     """The parts of the spec that it was granted for. If they change, it is needed again."""
     exposes_data: bool = False
@@ -48,7 +48,7 @@ class Requirement:
 
 
 class Cluster:
-    """Lookups that include the rows which a transaction writes."""
+    """Store lookups that include the objects which a transaction writes."""
 
     def __init__(self, tx: Editor) -> None:
         self.tx = tx
@@ -57,7 +57,7 @@ class Cluster:
         self._created: dict[str, dict[str, list[Any]]] = {}
 
     def named(self, table: str, name: str) -> list[Any]:
-        """Return the rows of a name; for configs and secrets, all versions."""
+        """Return the objects with this name; for configs and secrets, all versions."""
         if table not in self._created:
             created = self._created[table] = {}
             for old, row in self.tx.table(table).written():
@@ -69,7 +69,7 @@ class Cluster:
         return [*filter(None, stored), *self._created[table].get(name, ())]
 
     def networks(self, reference: str) -> list[Network]:
-        """Return the networks that a name or id could mean."""
+        """Return the networks that a name or id could refer to."""
         by_id = self.tx.networks.find(reference)
         return [*self.named("networks", reference), *filter(None, [by_id])]
 
@@ -101,7 +101,9 @@ class Scope:
         return render(text, dict.fromkeys(FIELDS, VARIABLE) | known, {})
 
     def volumes(self, source: str) -> list[Volume]:
-        """Return the volumes that a mount source could mean. Engines call some "NAME.ID"."""
+        """Return the volumes that a mount source could refer to. Some engine names are
+        "NAME.ID".
+        """
         cluster = self.cluster
         name, variable, _ = self.expanded(source).partition(VARIABLE)
         if variable:
@@ -111,16 +113,16 @@ class Scope:
         return [*cluster.named("volumes", name), *filter(None, [by_id])]
 
     def foreign(self, table: str) -> Iterator[tuple[str, Any]]:
-        """Yield (namespace, row) for the stored rows of other namespaces."""
+        """Yield (namespace, object) for the stored objects of other namespaces."""
         for row in self.cluster.view.table(table):
             if (namespace := self.cluster.namespaces.of_row(row)) != self.namespace:
                 yield namespace, row
 
     def owners(self, name: str, rows: Iterable[Any]) -> list[tuple[str, str]]:
-        """Return (namespace, short name) of what a reference means in other namespaces.
+        """Return (namespace, short name) for each target of a reference in another namespace.
 
-        `rows` are what it resolves to. Without any, the name is judged by every namespace that it
-        could come to belong to.
+        `rows` are the objects that it resolves to. If there are none, every namespace that the name
+        could later belong to counts.
         """
         namespaces = self.cluster.namespaces
         meant = {(namespaces.of_row(row), name_of(row)) for row in rows}

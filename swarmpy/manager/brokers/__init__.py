@@ -1,0 +1,1 @@
+"""Brokers that relay requests from clients to agents: logs, exec, usage and diagnostics."""

@@ -1,7 +1,7 @@
-"""Lets every node probe all others, and gathers what they found.
+"""Runs connectivity checks: every node probes the others, and the leader collects the results.
 
-ExplainNetwork ──ProbeRequest──> every session ──> agent ──> its gossip
-      answer <── all reports, or what is there after some seconds <── ProbeReport
+ExplainNetwork ──ProbeRequest──> every session ──> agent ──> its gossip process
+    response <── all reports, or those that arrived before the timeout <── ProbeReport
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, ProbeReport, ProbeRequest, ProbeTarget
 
 PATIENCE_S = 6.0
-"""Twice what one probe may take."""
+"""Twice the timeout of one probe."""
 
 
 class ProbeBroker:
-    """Any number of rounds at once."""
+    """Runs connectivity checks, any number of them concurrently."""
 
     def __init__(self, seat: Seat, roster: Roster) -> None:
         self._gathering: Gathering[ProbeReport] = Gathering(seat, roster, PATIENCE_S)
@@ -27,8 +27,10 @@ class ProbeBroker:
     async def run(
         self, targets: Mapping[str, Iterable[ProbeTarget]], limited_ids: Sequence[str] = ()
     ) -> ExplainNetworkResponse:
-        """Ask these nodes, each for what it must reach besides its neighbours' gossip. Those that
-        are not connected or do not report are named. `limited_ids`: `core.policy.limited`.
+        """Have each node probe its gossip peers and its own `targets`.
+
+        Nodes that are not connected or do not report are listed in `silent_ids`. `limited_ids` are
+        the services whose ingress traffic a network policy restricts.
         """
         reports = await self._gathering.ask(
             targets,
@@ -46,5 +48,5 @@ class ProbeBroker:
         return ExplainNetworkResponse(probes=probes, silent_ids=silent)
 
     def reported(self, node_id: str, report: ProbeReport) -> None:
-        """Take in what a node found."""
+        """Accept a node's probe results."""
         self._gathering.reported(node_id, report.request_id, report)

@@ -1,4 +1,4 @@
-"""Connects a client that runs a command in a task with the agent that does it.
+"""Relays an exec session between a client and the agent that runs the command.
 
 Exec call ──ExecRequest──> session of the node
   stdin ──> [16 frames] ──> AttachExec ──> agent
@@ -25,19 +25,19 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 from swarmpy.rpc.peer import Peer
 
 FRAMES_WAITING = 16
-"""Each way; then the sender waits."""
+"""Frames buffered in each direction before the sender blocks."""
 
 
 @dataclass(eq=False, slots=True)
 class _Exec:
-    """One command between its two ends."""
+    """The state of one command, shared by the client's and the agent's stream."""
 
     node_id: str
     stdin: asyncio.Queue[ExecInput] = field(default_factory=lambda: asyncio.Queue(FRAMES_WAITING))
     output: asyncio.Queue[ExecOutput] = field(default_factory=lambda: asyncio.Queue(FRAMES_WAITING))
     attached: asyncio.Event = field(default_factory=asyncio.Event)
     ended: bool = False
-    """The frame that says how it ended has come from the agent."""
+    """Whether the agent has sent the final frame, with the exit code or an error."""
     client: Leash = field(default_factory=Leash)
     agent: Leash = field(default_factory=Leash)
 
@@ -53,17 +53,17 @@ class ExecBroker:
     async def run(
         self, task: Task, start: ExecRequest, frames: AsyncIterator[ExecClientFrame], send: Send
     ) -> None:
-        """Run a command in a task, and send its output; the last frame says how it ended.
+        """Run a command in a task and stream its output. The last frame has the result.
 
         Raises:
-            WrongState: the task does not run.
-            NotFound: it has no such container.
-            TimedOut: its agent did not take the command up.
-            Unavailable: its agent is not connected, or was lost meanwhile.
+            WrongState: the task is not running.
+            NotFound: the task has no such container.
+            TimedOut: the agent did not attach in time.
+            Unavailable: the agent is not connected, or disconnected during the command.
         """
         if not TASK_STATE_STARTING <= task.status.state <= TASK_STATE_RUNNING:
             raise WrongState(
-                f"task {task.id} does not run",
+                f"task {task.id} is not running",
                 remedy="see swarmpy task ls; a command needs a running task",
             )
         container = container_key(task.spec, start.container)
@@ -80,10 +80,10 @@ class ExecBroker:
                 await until_first_ends(_send_output(command, send), _take_input(command, frames))
 
     async def attach(self, peer: Peer, frames: AsyncIterator[ExecOutput], send: Send) -> None:
-        """Serve the agent's end of a command.
+        """Serve the agent's stream of a command.
 
         Raises:
-            NotFound: nobody waits for this command, or not any more.
+            NotFound: no client is waiting for this command.
         """
         async for first in frames:
             command = self._open.get(first.request_id)
@@ -98,10 +98,10 @@ class ExecBroker:
                     )
                 finally:
                     if not command.ended:
-                        lost = f"node {peer.node_id} went away during the command"
+                        lost = f"node {peer.node_id} disconnected during the command"
                         command.client.pull(Unavailable(lost))
             return
-        raise NotFound("nobody waits for this command")
+        raise NotFound("no client is waiting for this command")
 
     @contextmanager
     def _opened(self, node_id: str) -> Iterator[tuple[str, _Exec]]:
@@ -111,7 +111,7 @@ class ExecBroker:
             yield request_id, command
         finally:
             del self._open[request_id]
-            command.agent.pull(NotFound("nobody waits for this command any more"))
+            command.agent.pull(NotFound("the client is no longer waiting for this command"))
 
     async def _attachment(self, command: _Exec) -> None:
         silence_s = self._seat.settings.silence_s
@@ -120,13 +120,13 @@ class ExecBroker:
                 await command.attached.wait()
         except TimeoutError:
             raise TimedOut(
-                f"node {command.node_id} did not take the command up within {silence_s:g} s",
+                f"node {command.node_id} did not start the command within {silence_s:g} s",
                 remedy="see swarmpy node ls, and try again",
             ) from None
 
 
 async def _take_input(command: _Exec, frames: AsyncIterator[ExecClientFrame]) -> None:
-    """Take the client's input to its end; then wait, because the output goes on."""
+    """Queue the client's input until it ends, then block so that the output keeps flowing."""
     async for frame in frames:
         await command.stdin.put(frame.input)
     await command.stdin.put(ExecInput(end=True))
@@ -149,7 +149,7 @@ async def _put_output(command: _Exec, frame: ExecOutput) -> None:
 
 
 async def _send_output(command: _Exec, send: Send) -> None:
-    """Send output up to the frame that says how the command ended."""
+    """Send output up to and including the final frame."""
     while True:
         frame = await command.output.get()
         await send(frame)

@@ -1,4 +1,4 @@
-"""Asks many nodes the same question, and gathers what they report."""
+"""Scatter-gather: sends a request to many nodes and collects their reports, with a timeout."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class _Round(Generic[Report]):
 
 
 class Gathering(Generic[Report]):
-    """Any number of rounds at once, told apart by their ids."""
+    """Runs any number of concurrent rounds, identified by id."""
 
     def __init__(self, seat: Seat, roster: Roster, patience_s: float) -> None:
         self._seat = seat
@@ -35,9 +35,9 @@ class Gathering(Generic[Report]):
     async def ask(
         self, node_ids: Iterable[str], question: Callable[[str, str], ManagerMessage]
     ) -> dict[str, Report]:
-        """Return the reports by node; of who is not connected, or too slow, there is none.
+        """Return the reports by node id. Nodes that are disconnected or too slow are omitted.
 
-        `question` makes the message of a round's id for a node.
+        `build_request` takes the round id and a node id, and returns the message for that node.
         """
         round_id = self._seat.ids.new_id()
         asked = self._rounds[round_id] = _Round[Report](set(node_ids))
@@ -54,7 +54,7 @@ class Gathering(Generic[Report]):
         return asked.reports
 
     def reported(self, node_id: str, round_id: str, report: Report) -> None:
-        """Take in what a node reports, once; nobody may wait for it any more."""
+        """Accept a node's first report for a round. Late and duplicate reports are ignored."""
         asked = self._rounds.get(round_id)
         if asked is None or node_id not in asked.waits_for:
             return

@@ -1,4 +1,4 @@
-"""Asks every node with an ingress router how it does."""
+"""Collects the status of every node's ingress router."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ PATIENCE_S = 3.0
 
 
 class IngressBroker:
-    """Any number of rounds at once."""
+    """Queries the ingress routers. Calls may run concurrently."""
 
     def __init__(self, seat: Seat, roster: Roster) -> None:
         self._seat = seat
         self._gathering: Gathering[IngressAnswer] = Gathering(seat, roster, PATIENCE_S)
 
     async def run(self) -> GetIngressResponse:
-        """Return what the routers of nodes that are not down report; who says nothing is named."""
+        """Return the router reports of nodes that are not down, and list the unresponsive ones."""
         asked = [
             node.id
             for node in self._seat.store.view.nodes
@@ -40,5 +40,5 @@ class IngressBroker:
         )
 
     def reported(self, node_id: str, answer: IngressAnswer) -> None:
-        """Take in what a node's agent says of its router."""
+        """Accept a node's router report."""
         self._gathering.reported(node_id, answer.question_id, answer)

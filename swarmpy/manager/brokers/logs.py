@@ -1,16 +1,14 @@
-"""Brings the log lines of a service or task from the agents that have them to who asked.
+"""Relays the logs of a service or task from agents to a client, without storing them.
 
-    Logs call ──LogRequest──> session of each node        (nothing is stored on the way)
-        ^                         the agent dials back
+    Logs call ──LogRequest──> session of each node
+        ^                         the agent opens a new stream
         └──lines, warnings── PublishLogs <──┘
 
-A node that does not answer costs a warning, not the answer. An agent answers every request,
-if only with one empty chunk that names it.
+An unresponsive node causes a warning and does not fail the call. An agent responds to every
+request, if only with one empty chunk that carries the request id.
 
-While following, a task is requested once it has started, and from its first line if that happens
-during the call. A request that fails is repeated from where it stopped.
-
-One Logs call in progress: what each node contributes, and what waits for the client.
+In follow mode, a task's logs are requested once it has started, and from the first line if it
+starts during the call. A failed request is retried from where it stopped.
 """
 
 from __future__ import annotations
@@ -48,21 +46,23 @@ from swarmpy.store.view import View
 log = structlog.get_logger()
 
 BATCHES_WAITING = 64
-"""Batches of lines that may wait for a slow client; then its agents are held back."""
+"""Batches of lines buffered for a slow client before backpressure reaches the agents."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogTarget:
-    """Whose lines are asked for."""
+    """The tasks whose logs are requested."""
 
     tasks: Callable[[View], Iterable[Task]]
     may_grow: Callable[[View], bool]
-    """Whether tasks may yet be added or started: a service exists, a task has not started."""
+    """Whether more tasks may produce logs: the service still exists, or the task has not
+    started.
+    """
 
 
 @dataclass(eq=False, slots=True)
 class TaskLog:
-    """How far the lines of one task were read."""
+    """The read position in one task's logs."""
 
     node_id: str
     cursor: LogCursor
@@ -75,7 +75,7 @@ class TaskLog:
 
 @dataclass(eq=False, slots=True)
 class Part:
-    """What one node contributes to one answer."""
+    """One log request to one node, on behalf of a subscription."""
 
     request_id: str
     node_id: str
@@ -90,18 +90,18 @@ class Part:
 
 @dataclass(slots=True)
 class Outage:
-    """A node whose lines cannot be read at the moment."""
+    """A period in which a node's logs cannot be read."""
 
     since: float
     retry_at: float
     reason: str
     reported: bool = False
     is_down: bool = False
-    """It was reported and the node is down: the call does not stay open for it alone."""
+    """The outage was reported and the node is down, so the call no longer waits for it."""
 
 
 class Answer:
-    """The parts of one answer, and a bounded queue between them and the client."""
+    """One Logs call: its node requests, and a bounded queue between them and the client."""
 
     def __init__(self, clock: Clock, options: LogOptions) -> None:
         self.options = options
@@ -118,7 +118,7 @@ class Answer:
 
     @property
     def complete(self) -> bool:
-        """Every node is through, and the client has everything."""
+        """Whether every node has finished and everything was sent to the client."""
         ended = all(task.done or self._is_given_up(task) for task in self.tasks.values())
         return ended and self._lines.empty() and not self._warnings
 
@@ -127,16 +127,16 @@ class Answer:
         return task.part is None and outage is not None and outage.is_down
 
     async def changed(self) -> None:
-        """Return once there may be something new to send, or nothing more."""
+        """Wait until there may be something to send, or the subscription may be complete."""
         await self._changed.wait()
         self._changed.clear()
 
     def nudge(self) -> None:
-        """Let whoever waits in `changed` look again."""
+        """Wake the task that waits in `changed`."""
         self._changed.set()
 
     def take(self) -> list[LogsResponse]:
-        """Return what waits for the client."""
+        """Remove and return the responses that are queued for the client."""
         taken = []
         if self._warnings:
             taken.append(LogsResponse(warnings=self._warnings))
@@ -147,10 +147,11 @@ class Answer:
         return taken
 
     async def add(self, part: Part, lines: Iterable[LogLine]) -> None:
-        """Take lines of the tasks that were asked for, under the node's proven id. Waits
-        while the client is slow.
+        """Queue lines of the requested tasks, labelled with the node's authenticated id.
+
+        Blocks while the queue is full.
         """
-        part.heard_at = math.inf  # held back by the client, it is not silent
+        part.heard_at = math.inf  # backpressure must not count as a node timeout
         while self._lines.full():
             self._room.clear()
             await self._room.wait()
@@ -164,7 +165,7 @@ class Answer:
         part.heard_at = self._clock.monotonic()
 
     def warn(self, warning: str) -> None:
-        """Tell the client what is missing."""
+        """Queue a warning about missing logs for the client."""
         log.warning("logs_incomplete", warning=warning)
         self._warnings.append(warning)
         self.nudge()
@@ -177,10 +178,11 @@ class Answer:
 
 
 RETRY_S = 1.0
-"""Delay before a followed node whose request failed is asked again."""
+"""Delay before a failed request is retried in follow mode."""
 REQUESTS_PER_NODE = 8
-"""Open requests of one call to one node before they are merged. An agent serves a limited number
-at a time, and tasks that start one by one would each take one."""
+"""Open requests from one call to one node before they are merged. An agent serves a limited number
+at a time, and tasks that start one by one would each use one.
+"""
 
 
 def has_started(task: Task) -> bool:
@@ -198,8 +200,8 @@ class LogBroker:
         self._open: dict[str, tuple[Answer, Part]] = {}
 
     async def logs(self, target: LogTarget, options: LogOptions, send: Send) -> None:
-        """Send the target's lines until every node is through and, when they are followed,
-        the target cannot grow any more.
+        """Stream the target's logs until every node has finished. In follow mode, also wait until
+        the target can get no more tasks.
         """
         with self._answer(options) as answer:
             self._add_tasks(answer, target, started_later=False)
@@ -210,10 +212,10 @@ class LogBroker:
             await until_first_ends(*works)
 
     async def publish(self, peer: Peer, chunks: AsyncIterator[LogChunk]) -> PublishLogsResponse:
-        """Take the lines of one LogRequest from the node that it was sent to.
+        """Receive the lines for one LogRequest from the node that it was sent to.
 
         Raises:
-            NotFound: nobody listens, or not any more.
+            NotFound: no client is subscribed to this request.
         """
         async for first in chunks:
             answer, part = self._listener(peer, first.request_id)
@@ -228,10 +230,12 @@ class LogBroker:
                             answer.warn(warning)
                     self._close(answer, part, done=True)
                 finally:
-                    self._fail(answer, part, f"the lines of {part.node_name} broke off")
+                    self._fail(
+                        answer, part, f"the log stream from {part.node_name} was interrupted"
+                    )
         return PublishLogsResponse()
 
-    # --- the client's side
+    # --- client side
 
     @contextmanager
     def _answer(self, options: LogOptions) -> Iterator[Answer]:
@@ -243,7 +247,7 @@ class LogBroker:
                 self._cancel(answer, part)
 
     def _add_tasks(self, answer: Answer, target: LogTarget, *, started_later: bool) -> None:
-        """Add the tasks that have lines by now, and drop those that were removed."""
+        """Add the tasks that can have logs by now, and drop those that were deleted."""
         view, options = self._seat.store.view, answer.options
         for task in target.tasks(view):
             if task.id in answer.tasks or not task.node_id:
@@ -294,7 +298,7 @@ class LogBroker:
         try:
             self._roster.ask(node_id, ManagerMessage(logs=request))
         except Unavailable as error:
-            self._fail(answer, part, f"no lines of {part.node_name}: {error.message}")
+            self._fail(answer, part, f"cannot get logs from {part.node_name}: {error.message}")
 
     def _close(self, answer: Answer, part: Part, *, done: bool) -> None:
         """End a request. Its tasks are requested again unless they are `done`."""
@@ -310,10 +314,10 @@ class LogBroker:
 
     def _cancel(self, answer: Answer, part: Part) -> None:
         self._close(answer, part, done=False)
-        part.leash.pull(NotFound("nobody listens to these logs any more"))
+        part.leash.pull(NotFound("the client is no longer reading these logs"))
 
     def _fail(self, answer: Answer, part: Part, reason: str) -> None:
-        """End a request that failed: with a warning, or when following, with a later retry."""
+        """Close a failed request. Warn the client, or in follow mode schedule a retry."""
         if part.ended:
             return
         self._close(answer, part, done=not answer.options.follow)
@@ -325,7 +329,7 @@ class LogBroker:
         outage.retry_at, outage.reason = now + RETRY_S, reason
 
     async def _pass_on(self, answer: Answer, target: LogTarget, send: Send) -> None:
-        """Send what arrives; return when nothing more can."""
+        """Forward queued responses to the client until the subscription is complete."""
         while True:
             for response in answer.take():
                 await send(response)
@@ -338,8 +342,9 @@ class LogBroker:
             await answer.changed()
 
     async def _watch_nodes(self, answer: Answer) -> None:
-        """Stop waiting for nodes that say nothing, and retry those that failed. A node that is
-        followed may be silent, but must have taken up the request.
+        """Time out unresponsive nodes and retry failed requests.
+
+        In follow mode a node may stay idle, but only after it has attached to the request.
         """
         silence_s = self._seat.settings.silence_s
         while True:
@@ -348,7 +353,9 @@ class LogBroker:
             for part in list(answer.parts):
                 may_be_silent = answer.options.follow and part.attached
                 if not may_be_silent and now - part.heard_at >= silence_s:
-                    reason = f"no lines of {part.node_name}: it was silent for {silence_s:g} s"
+                    reason = (
+                        f"cannot get logs from {part.node_name}: no response for {silence_s:g} s"
+                    )
                     self._fail(answer, part, reason)
                     self._cancel(answer, part)
             if answer.outages:
@@ -357,7 +364,7 @@ class LogBroker:
                 self._ask(answer)
 
     def _report_outages(self, answer: Answer, before: float) -> None:
-        """Warn once about each outage that has lasted; after a short one no line is missing."""
+        """Warn once about each long outage. A short one loses no lines and needs no warning."""
         unread = {task.node_id for task in answer.tasks.values() if not task.done}
         for node_id, outage in list(answer.outages.items()):
             if node_id not in unread:
@@ -371,16 +378,16 @@ class LogBroker:
                 answer.nudge()
 
     async def _follow(self, answer: Answer, target: LogTarget) -> None:
-        """Ask for tasks that start meanwhile."""
+        """Request the logs of tasks that start during the call."""
         async for _ in self._seat.store.watch(("tasks", "services")):
             self._add_tasks(answer, target, started_later=True)
             self._ask(answer)
             answer.nudge()
 
-    # --- the agents' side
+    # --- agent side
 
     def _listener(self, peer: Peer, request_id: str) -> tuple[Answer, Part]:
         found = self._open.get(request_id)
         if found is None or found[1].node_id != peer.node_id:
-            raise NotFound("nobody listens to these logs")
+            raise NotFound("no client is reading these logs")
         return found

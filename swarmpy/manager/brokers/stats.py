@@ -1,4 +1,4 @@
-"""Asks nodes what running tasks use. Nobody stores it: it is measured when somebody asks."""
+"""Collects the resource usage of running tasks from their nodes, on demand. It is not stored."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from swarmpy.pb.dispatcher_pb2 import ManagerMessage, TaskUsage, UsageReport, Us
 from swarmpy.pb.objects_pb2 import Task
 
 PATIENCE_S = 10.0
-"""An engine takes a second for each sample, some at a time."""
+"""An engine needs a second per sample and takes only a few samples at a time."""
 NANO = 1e9
 
 
@@ -22,11 +22,11 @@ class Measuring:
         self._gathering: Gathering[UsageReport] = Gathering(seat, roster, PATIENCE_S)
 
     def reported(self, node_id: str, report: UsageReport) -> None:
-        """Take in what a node measured."""
+        """Accept a node's usage report."""
         self._gathering.reported(node_id, report.request_id, report)
 
     async def sample(self, tasks: Iterable[Task]) -> dict[str, TaskUsage]:
-        """Return what tasks have used so far, by id; those that nobody answers for are left out."""
+        """Return cumulative usage by task id. Tasks that no node reports are omitted."""
         asked: defaultdict[str, list[str]] = defaultdict(list)
         for task in tasks:
             asked[task.node_id].append(task.id)
@@ -49,7 +49,7 @@ class Measuring:
 def rates(
     before: Mapping[str, TaskUsage], now: Mapping[str, TaskUsage]
 ) -> Iterator[tuple[str, Use]]:
-    """Yield what each task used between two samples; of a task's first one nothing is known."""
+    """Yield each task's usage between two samples. Tasks with only one sample are skipped."""
     for task_id, sample in now.items():
         earlier = before.get(task_id)
         if earlier is None or sample.at_ms <= earlier.at_ms:

@@ -1,8 +1,8 @@
-"""Gets a certificate for a host by ACME (RFC 8555). The only importer of the library `acme`.
+"""Obtains a host certificate through ACME (RFC 8555). The only importer of the `acme` library.
 
-The server looks whether the host is ours in one of two ways. TLS-ALPN-01 (RFC 8737): it opens port
-443 of the host, and must see a certificate that only the owner of the account can have made.
-HTTP-01 (RFC 8555, 8.3): on port 80 it must find a text of the same kind. Everything here blocks.
+The server validates control of the host with one of two challenges. With TLS-ALPN-01 (RFC 8737), it
+connects to port 443 and expects a certificate that only the account's owner can create. With
+HTTP-01 (RFC 8555, 8.3), it expects an equivalent token on port 80. Every function here blocks.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 REQUEST_TIMEOUT_S: Final = 20
 ORDER_TIMEOUT_S: Final = 90.0
 REMEDY: Final = (
-    "the host must lead to this swarm, with port 443 or 80 open; it is tried again by itself"
+    "point the host at this swarm and open port 443 or 80; the order is retried automatically"
 )
 
 
@@ -57,25 +57,26 @@ class _TlsAlpn(KeyAuthorizationChallenge):
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """One that the server has taken, and what routers must show it."""
+    """An order that the server has accepted, and the challenge response that routers must serve."""
 
     host: str
     resource: messages.OrderResource
     proofs: tuple[tuple[messages.ChallengeBody, KeyAuthorizationChallengeResponse], ...]
     challenge: ServerCertificate | None
-    """None: the server knows already that the host is ours."""
+    """None if the account is already authorized for the host."""
 
 
 class AcmeAccount:
-    """The swarm's account with one ACME server; it is made with the first order."""
+    """The swarm's account on one ACME server. It is registered with the first order."""
 
     def __init__(self, settings: AcmeSettings, key_pem: bytes) -> None:
         self._settings = settings
         self._key = JWKEC(key=ComparableECKey(read_key(key_pem)))
 
     def order(self, host: str, key_pem: bytes, *, by_http: bool) -> Order:
-        """Ask for a certificate for the host, whose key is given. `by_http` says which way is
-        taken if the server offers both. Raises Unavailable.
+        """Order a certificate for a host and private key. Raises Unavailable.
+
+        `by_http` selects HTTP-01 if the server offers both challenges.
         """
         with self._connected() as client:
             resource = client.new_order(make_csr(key_pem, [host]))
@@ -94,17 +95,19 @@ class AcmeAccount:
             return Order(host, resource, tuple(proofs), challenge)
 
     def finish(self, order: Order, now_s: float) -> bytes:
-        """Let the server look, and return the certificate's chain. Raises Unavailable."""
+        """Trigger validation and return the certificate chain. Raises Unavailable."""
         with self._connected() as client:
             for body, response in order.proofs:
                 client.answer_challenge(body, response)
-            deadline = dt.datetime.fromtimestamp(now_s + ORDER_TIMEOUT_S)  # noqa: DTZ006  as the library's
+            # _format_error _offered _select_challenge *(wish) registration *(known) conflict
+            # *(wanted) preferred
+            deadline = dt.datetime.fromtimestamp(now_s + ORDER_TIMEOUT_S)
             done = client.poll_and_finalize(order.resource, deadline)
             return str(done.fullchain_pem).encode()
 
     @contextlib.contextmanager
     def _connected(self) -> Iterator[ClientV2]:
-        """Give a client that is logged in; what goes wrong in the block is one of our errors."""
+        """Yield a logged-in client, and convert errors in the block to Unavailable."""
         settings = self._settings
         net = ClientNetwork(self._key, alg=ES256, user_agent="swarmpy", timeout=REQUEST_TIMEOUT_S)
         try:
@@ -119,7 +122,7 @@ class AcmeAccount:
             raise Unavailable(_in_words(error), remedy=REMEDY) from error
 
     def _log_in(self, client: ClientV2) -> None:
-        """An account is known by its key: to register again finds it."""
+        """Register the account, or look it up if its key is already registered."""
         wish = messages.NewRegistration.from_data(
             email=self._settings.email or None, terms_of_service_agreed=True
         )
@@ -132,7 +135,7 @@ class AcmeAccount:
 def _offered(
     authorization: messages.AuthorizationResource, wanted: type[KeyAuthorizationChallenge]
 ) -> messages.ChallengeBody:
-    """Return the challenge of the wanted kind, or else the other one that routers can answer."""
+    """Return the challenge of the preferred type, or else the other type that routers support."""
     for kind in (wanted, HTTP01, _TlsAlpn):
         for body in authorization.body.challenges:
             if isinstance(body.chall, kind):
@@ -141,7 +144,7 @@ def _offered(
 
 
 def _in_words(error: Exception) -> str:
-    """Return one line; the library's own say little about what the server saw."""
+    """Format an error as one line. The library's own messages omit the validation details."""
     if isinstance(error, errors.ValidationError):
         problems = [
             f"{body.error.detail}"
@@ -149,7 +152,7 @@ def _in_words(error: Exception) -> str:
             for body in failed.body.challenges
             if body.error is not None
         ]
-        return "; ".join(dict.fromkeys(problems)) or "the server did not find the host to be ours"
+        return "; ".join(dict.fromkeys(problems)) or "the ACME server could not validate the host"
     if isinstance(error, errors.TimeoutError):
-        return "the ACME server has not decided in time"
+        return "timed out waiting for the ACME server"
     return " ".join(str(error).split())[:500] or type(error).__name__

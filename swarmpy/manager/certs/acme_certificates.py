@@ -1,7 +1,7 @@
-"""Gets the certificates that routes want by ACME, one after the other, and renews them.
+"""Obtains and renews the ACME certificates that routes need, one at a time.
 
-The challenge goes through the store to every router, so whichever node the ACME server asks shows
-it. Until there is a new certificate the old one is shown.
+The challenge is distributed through the store to every router, so the ACME server may reach any
+node. Routers serve the old certificate until the new one is issued.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 FOLLOW_S = 2.0
-"""By then every router shows a challenge that was written."""
+"""Time for a stored challenge to reach every router."""
 
 
 class Account(Protocol):
-    """Whom certificates are asked of. It blocks."""
+    """An ACME account. Its methods block."""
 
     def order(self, host: str, key_pem: bytes, *, by_http: bool) -> Order: ...
 
@@ -42,13 +42,14 @@ class Account(Protocol):
 
 
 def _acme_account(settings: AcmeSettings, key_pem: bytes) -> Account:
-    from swarmpy.manager.certs.acme import AcmeAccount  # noqa: PLC0415  most swarms do without its library
+    # Imported lazily: most swarms never need the acme library.
+    from swarmpy.manager.certs.acme import AcmeAccount  # noqa: PLC0415
 
     return AcmeAccount(settings, key_pem)
 
 
 class AcmeCertificates:
-    """No control loop: it speaks with a server, and makes keys."""
+    """A periodic task rather than a controller, because it calls a server and generates keys."""
 
     def __init__(
         self, seat: Seat, account: Callable[[AcmeSettings, bytes], Account] = _acme_account
@@ -57,12 +58,12 @@ class AcmeCertificates:
         self._account = account
 
     async def run(self) -> None:
-        """Keep every certificate fresh until cancelled."""
+        """Issue and renew certificates until cancelled."""
         every_s = self._seat.settings.host_certificates_check_s
-        await repeat(self.look, self._seat.clock, every_s, "acme_certificate_unchanged")
+        await repeat(self.look, self._seat.clock, every_s, "acme_check_failed")
 
     async def look(self) -> None:
-        """Get the certificate that is due, if one is."""
+        """Obtain the next certificate that is due, if any."""
         host = self._due()
         if host is None:
             return
@@ -73,10 +74,10 @@ class AcmeCertificates:
             expires_at_s = read_host_certificate(chain_pem, key_pem, now_s).expires_at_s
         except Unavailable as error:
             why = error.message
-            log.warning("acme_certificate_refused", host=host, why=why)
+            log.warning("acme_order_failed", host=host, error=why)
             await self._write(host, lambda row: self._fail(row, why))
             return
-        log.info("acme_certificate_got", host=host)
+        log.info("acme_certificate_issued", host=host)
         await self._write(host, lambda row: self._take(row, chain_pem, key_pem, expires_at_s))
 
     def _due(self) -> str | None:
@@ -91,7 +92,7 @@ class AcmeCertificates:
         """Return a new certificate's chain. Raises Unavailable."""
         view = self._seat.store.view
         account = self._account(view.cluster.spec.acme, await self._account_key())
-        # Where port 443 does not lead here, port 80 may: each failure is followed by the other way.
+        # Port 80 may be reachable when port 443 is not, so alternate challenges after each failure.
         failures = sum(row.failures for row in view.certificates.by("host", host))
         order = await asyncio.to_thread(account.order, host, key_pem, by_http=failures % 2 == 1)
         if order.challenge is not None:
@@ -101,7 +102,7 @@ class AcmeCertificates:
         return await asyncio.to_thread(account.finish, order, self._seat.clock.now())
 
     async def _account_key(self) -> bytes:
-        """Return the key that the swarm's account is known by, made with the first order."""
+        """Return the swarm's ACME account key, generating it for the first order."""
         fresh = pem_of_key(ec.generate_private_key(ec.SECP256R1()))
 
         def decide(tx: Editor) -> bytes:
@@ -115,7 +116,7 @@ class AcmeCertificates:
         return await self._seat.write(decide)
 
     async def _write(self, host: str, change: Callable[[Certificate], None]) -> None:
-        """Change the row of a host, made if there is none."""
+        """Change a host's Certificate object, creating it if needed."""
 
         def decide(tx: Editor) -> None:
             rows = tx.view.certificates.by("host", host)

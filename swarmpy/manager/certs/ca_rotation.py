@@ -14,7 +14,7 @@ from swarmpy.store.view import View
 log = structlog.get_logger()
 
 SETTLE_S = 1.0
-"""Between the last node's report and the next phase, for handshakes and calls in flight."""
+"""Delay between the last node's report and the next phase, for handshakes and calls in flight."""
 
 
 class CaRotationDuty:

@@ -1,7 +1,7 @@
-"""Gets the certificates that routes want from the swarm's own authority, and renews them.
+"""Issues and renews the route certificates that the cluster CA signs.
 
-No control loop, for a decision cannot make keys. The decision what is due is in
-core/routes/host_certificates.py.
+This is a periodic task rather than a controller, because a pure decision cannot generate keys.
+core/routes/host_certificates.py decides which certificates are due.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ LIFETIME_S = 90 * 86400.0
 
 
 class HostCertificates:
-    """Looks over and over; a new host has its certificate within a second."""
+    """Polls the routes, so that a new host gets its certificate within a second."""
 
     def __init__(self, seat: Seat) -> None:
         self._seat = seat
 
     async def run(self) -> None:
-        """Keep every certificate fresh until cancelled."""
+        """Issue and renew certificates until cancelled."""
         every_s = self._seat.settings.host_certificates_check_s
-        await repeat(self.look, self._seat.clock, every_s, "host_certificates_unchanged")
+        await repeat(self.look, self._seat.clock, every_s, "host_certificate_check_failed")
 
     async def look(self) -> None:
-        """Begin, renew and forget what is due."""
+        """Issue and renew the certificates that are due, and delete unused ones."""
         view = self._seat.store.view
         if not any(self._due(view)) and not any(_unwanted(view)):
             return
@@ -53,7 +53,7 @@ class HostCertificates:
         await self._seat.write(decide)
 
     def _due(self, view: View) -> Iterator[str]:
-        """Yield the hosts whose certificate is to be signed now."""
+        """Yield the hosts that need a new certificate now."""
         for host, is_acme in hosts_to_certify(view.routes).items():
             rows = view.certificates.by("host", host)
             if not is_acme and not (rows and self._is_current(view, rows[0])):
@@ -81,6 +81,6 @@ class HostCertificates:
 
 
 def _unwanted(view: View) -> Iterator[Certificate]:
-    """Yield what no route asks for any more."""
+    """Yield the certificates that no route needs any more."""
     hosts = hosts_to_certify(view.routes) if len(view.certificates) else {}
     return (row for row in view.certificates if hosts.get(row.host) != row.acme)

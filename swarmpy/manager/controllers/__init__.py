@@ -1,1 +1,1 @@
-"""One control loop a file; each asks one decision of core/."""
+"""The leader's controllers and periodic tasks. Each applies decisions from core/."""

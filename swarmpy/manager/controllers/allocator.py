@@ -1,4 +1,4 @@
-"""Hands out published ports, subnets and addresses, and makes new tasks ready for a node."""
+"""Allocates published ports, subnets and addresses, and moves new tasks to PENDING."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 EVERYTHING = "everything"
-"""The one key: what one object gets, another cannot have, so all are decided on at once."""
+"""The only key: objects compete for the same resources, so all are allocated together."""
 
 
 class Allocator(ControlLoop):
-    """Woken by what asks for something, and by what gives it back."""
+    """Runs when an object needs an allocation or releases one."""
 
     tables: ClassVar[tuple[str, ...]] = (
         "clusters",
@@ -49,7 +49,7 @@ class Allocator(ControlLoop):
         self._forget()
 
     def _forget(self) -> None:
-        """Nothing is kept that could not be found by looking at all services and tasks."""
+        """Drop the caches. They can be rebuilt from the services and tasks in the store."""
         self._held = HeldAddresses(partial(self.store.view.tasks.by, "network_id"))
         self._settled: set[str] = set()
 
@@ -93,7 +93,7 @@ class Allocator(ControlLoop):
         return decision
 
     def _settle(self, services: Mapping[str, Service], whole: Decision) -> None:
-        """Look no more at services that get nothing and lack nothing, until they change."""
+        """Skip fully allocated services in later passes, until they change."""
         kinds = (AllocatePorts, AllocateVirtualAddresses)
         given = {action.service_id for action in whole.actions if isinstance(action, kinds)}
         for service_id in services.keys() - self._settled - given:
@@ -115,12 +115,12 @@ def _gives_back(old: Task | None, new: Task | None) -> bool:
         return False
     if new is None or is_ended(new):
         return not is_ended(old) and (bool(old.addresses) or old.status.state == TASK_STATE_PENDING)
-    # Others may wait to hear on which node it puts a volume.
+    # Other tasks may be waiting to learn which node this task binds a volume to.
     return not keeps_slot(new) and keeps_slot(old) and old.status.state == TASK_STATE_PENDING
 
 
 def _is_told(view: View, action: Action) -> bool:
-    """Say whether the same event is still there: a lasting cause is told of once."""
+    """Return whether the same event is already stored, so that it is recorded only once."""
     return isinstance(action, Tell) and any(
         (event.reason, event.message) == (action.event.reason, action.event.message)
         for event in view.events.by("object_id", action.event.object_id)

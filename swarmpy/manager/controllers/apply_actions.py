@@ -1,6 +1,6 @@
-"""Does what decisions ask for, inside one transaction.
+"""Applies the actions of a decision to a transaction.
 
-Gives volumes their nodes, in the transaction that gives a task its own.
+Assigning a task to a node also binds its volumes to that node, in the same transaction.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ from swarmpy.store.view import View
 
 
 def finder(view: View) -> Find:
-    """Return what finds the volume of a name that is not being removed."""
+    """Return a function that looks up a volume by name, ignoring those being removed."""
 
     def find(name: str) -> Volume | None:
         named = view.volumes.by("name", name)
@@ -68,9 +68,9 @@ def finder(view: View) -> Find:
 
 
 def claim(tx: Editor, task: Task, node_id: str, ids: IdSource) -> bool:
-    """Make what a task uses its own on a node; False when a volume of it is on another one.
+    """Bind a task's volumes to a node. Return False if one of them is bound elsewhere.
 
-    `task` is the row that is being written: it learns which volumes are its own.
+    `task` is the object being written, and the ids of its volumes are recorded in it.
     """
     used = uses(task, finder(tx.view)) if tx.view.volumes else ()
     if not used:
@@ -99,7 +99,7 @@ def claim(tx: Editor, task: Task, node_id: str, ids: IdSource) -> bool:
 
 
 def _take(tx: Editor, row: Volume, declared_id: str, task: Task, node_id: str) -> None:
-    """Note that a node has a volume, and whose it is now: a service may have been made anew."""
+    """Record a volume's node and its current owner, since its service may have been recreated."""
     is_own = row.id != declared_id
     if node_id in row.node_ids and (not is_own or row.service_id == task.service_id):
         return
@@ -116,7 +116,7 @@ R = TypeVar("R", Task, Service, Event)
 
 
 def perform(tx: Editor, actions: Iterable[Action], ids: IdSource, now_ms: int) -> None:
-    """Write every action into `tx`; the rows that they bring are its own from then on."""
+    """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
     for action in actions:
         match action:
             case AssignTask():
@@ -280,12 +280,12 @@ def _edit_task(
     with tx.tasks.edit(action.task_id) as task:
         match action:
             case SetDesiredState(_, state):
-                assert task.desired_state <= state, "tasks do not travel back in time"
+                assert task.desired_state <= state, "a desired state never decreases"
                 task.desired_state = state
             case StartAt(_, at_ms):
                 task.start_after_ms = at_ms
             case AdoptTask(_, spec_version):
-                assert task.spec_version <= spec_version, "versions only grow"
+                assert task.spec_version <= spec_version, "a spec version never decreases"
                 task.spec_version = spec_version
                 task.image_digests.update(digests_for(tx.view.services.get(task.service_id)))
             case AllocateTask(_, addresses, home):
@@ -308,7 +308,7 @@ def _edit_task(
 
 
 def _assign(tx: Editor, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
-    """Give a task its node; end it if a volume of it has come to be on another one."""
+    """Assign a task to a node, or shut it down if one of its volumes is now bound elsewhere."""
     with tx.tasks.edit(task_id) as task:
         assert task.node_id in {"", node_id}, "a task never moves"
         if not claim(tx, task, node_id, ids):
@@ -322,5 +322,5 @@ def _assign(tx: Editor, task_id: str, node_id: str, ids: IdSource, now_ms: int) 
 
 def _observe(task: Task, state: TaskState.ValueType, now_ms: int) -> None:
     status = task.status
-    assert may_become(status.state, state), "states only grow, and an end is the end"
+    assert may_become(status.state, state), "states only advance, and a terminal state is final"
     status.state, status.since_ms = state, now_ms

@@ -1,7 +1,8 @@
-"""Keeps the size of services as their use asks for. The decision is in core/orchestrator/autoscale.py.
+"""Scales services by resource usage, as core/orchestrator/autoscale.py decides.
 
-No control loop, for what tasks use is in no row: it is asked of their nodes, four times a
-minute, and forgotten with this time of leading. A new leader's first wish is the present size.
+This is a periodic task rather than a controller, because usage is not in the store. It is sampled
+from the nodes four times a minute and is lost when leadership changes. A new leader starts with the
+current replica count as its first recommendation.
 """
 
 from __future__ import annotations
@@ -24,22 +25,22 @@ log = structlog.get_logger()
 
 
 class Autoscaler:
-    """What it remembers, it remembers of services that are autoscaled alone."""
+    """Keeps samples and recommendations only for autoscaled services."""
 
     def __init__(self, seat: Seat, measuring: Measuring) -> None:
         self._seat = seat
         self._measuring = measuring
         self._last: dict[str, TaskUsage] = {}
-        """The sample before, by task."""
+        """The previous sample, by task id."""
         self._wishes: dict[str, list[Wish]] = {}
 
     async def run(self) -> None:
-        """Look over and over until cancelled."""
+        """Scale services periodically until cancelled."""
         every_s = self._seat.settings.autoscale_every_s
-        await repeat(self.look, self._seat.clock, every_s, "not_autoscaled")
+        await repeat(self.look, self._seat.clock, every_s, "autoscale_failed")
 
     async def look(self) -> None:
-        """Ask what is used, and change the sizes that are due."""
+        """Sample usage and apply the replica counts that are due."""
         uses = await self._measured()
         services = _autoscaled(self._seat.store.view)
         self._wishes = {service.id: self._with_newest(service, uses) for service in services}
@@ -58,7 +59,7 @@ class Autoscaler:
         return self._seat.store.view.tasks.by("service_id", service.id)
 
     async def _measured(self) -> dict[str, Use]:
-        """Return what the running tasks of autoscaled services have used since the look before."""
+        """Return the usage of autoscaled services' running tasks since the previous sample."""
         tasks = [
             task
             for service in _autoscaled(self._seat.store.view)
@@ -69,7 +70,7 @@ class Autoscaler:
         return dict(rates(before, self._last))
 
     def _with_newest(self, service: Service, uses: dict[str, Use]) -> list[Wish]:
-        """Return the wishes that still count, and the one of now."""
+        """Return the recommendations within the stabilization window, plus a new one."""
         now_ms = self._seat.now_ms
         present = Wish(now_ms, size_of(service) or 0)
         earlier = self._wishes.get(service.id, [present])

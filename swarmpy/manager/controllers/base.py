@@ -1,6 +1,7 @@
-"""A control loop: woken by the store, it decides key by key and commits what it decided.
+"""The base class of controllers, and a runner for periodic tasks.
 
-Does again and again what no control loop can: it looks at more than rows.
+A controller is woken by store commits, decides key by key and commits the resulting actions. Work
+that needs more than the store runs as a periodic task instead.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 FULL_DISK_RETRY_S = 1.0
-"""Delay before a leader's duty repeats a write that was refused because the disk is full."""
+"""Delay before a background task retries a write that failed because the disk is full."""
 
 
 async def repeat(
     look: Callable[[], Awaitable[None]], clock: Clock, every_s: float, hindered: str
 ) -> None:
-    """Look until cancelled. What hinders a look is logged as `hindered`: the next may go better."""
+    """Run `step` until cancelled. A SwarmPyError is logged as `error_event` and is not fatal."""
     while True:
         try:
             await look()
@@ -43,16 +44,16 @@ async def repeat(
 
 
 ALARMS_KEPT = 1000
-"""Void alarms that may lie around besides those that count."""
+"""Superseded requeue entries that may stay in the heap before it is rebuilt."""
 
 
 class ControlLoop(ABC):
-    """Level-triggered: it looks at what is, not at what happened, so a missed event costs
-    nothing and a new leader needs no special case.
+    """A level-triggered controller. It acts on the current state rather than on events, so a missed
+    event or a new leader needs no special handling.
     """
 
     tables: ClassVar[tuple[str, ...]]
-    """Tables whose changes may concern it."""
+    """The tables that the controller watches."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         self.store = store
@@ -64,25 +65,25 @@ class ControlLoop(ABC):
 
     @abstractmethod
     def keys(self, view: View) -> Iterable[str]:
-        """Return every key this loop keeps in order."""
+        """Return every key that this controller reconciles."""
 
     @abstractmethod
     def touched(self, change: RowChange) -> Iterable[str]:
-        """Return the keys that a change may have put out of order. Tasks have their own method."""
+        """Return the keys that a change may affect. Task changes have their own method."""
 
     def touched_by_tasks(self, service_id: str, changes: Sequence[RowChange]) -> Iterable[str]:
-        """Return the same for what one commit has changed in the tasks of a service.
+        """Return the keys that one commit's changes to a service's tasks may affect.
 
-        There are thousands of such changes a second, and most mean nothing to most loops.
+        There are thousands of task changes per second, and most are irrelevant to most controllers.
         """
-        raise AssertionError("a loop that watches tasks says what they mean to it")
+        raise AssertionError("a controller that watches tasks must override this method")
 
     @abstractmethod
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        """Return what is missing for `key`; the key may be gone. Pure."""
+        """Return the actions that reconcile `key`, whose object may have been deleted. Pure."""
 
     async def run(self) -> None:
-        """Keep every key in order until cancelled."""
+        """Reconcile keys until cancelled."""
         with self.store.watching(self.tables) as watch:
             while True:
                 await self._wait(watch)
@@ -91,7 +92,7 @@ class ControlLoop(ABC):
                     await self._pass()
 
     async def _wait(self, watch: Watch) -> None:
-        """Return when something is due: a commit, an alarm, or work left over."""
+        """Wait for a commit or a requeue deadline. Return immediately if keys are still due."""
         if self._due:
             return
         if not self._alarms:
@@ -124,7 +125,7 @@ class ControlLoop(ABC):
                 self._due.update(dict.fromkeys(self.touched_by_tasks(service_id, changes)))
 
     async def _pass(self) -> None:
-        """Decide on due keys until a transaction is full, and commit it."""
+        """Reconcile due keys until the transaction is full, then commit it."""
         now_ms = self._now_ms()
         decided: list[str] = []
         actions = 0
@@ -145,7 +146,7 @@ class ControlLoop(ABC):
             await self._clock.sleep(FULL_DISK_RETRY_S)
 
     def _fitting(self, tx: Editor, key: str, decision: Decision) -> Iterator[Action]:
-        """Yield actions until large rows have filled the transaction; then the key stays due."""
+        """Yield actions until the transaction is full. If any are left, the key stays due."""
         for done, action in enumerate(decision.actions):
             if tx.is_full and done in decision.cuts:
                 self._due[key] = None
@@ -153,9 +154,10 @@ class ControlLoop(ABC):
             yield action
 
     def _set_alarm(self, key: str, at_ms: int | None, now_ms: int) -> None:
-        """Let the latest decision say when to look at `key` again; older alarms are void.
+        """Requeue `key` at `at_ms`, replacing any earlier requeue time.
 
-        At once means in a millisecond: a decision that always says so must not stop the rest.
+        The minimum delay is one millisecond, so that a key that always requeues immediately cannot
+        starve the others.
         """
         if at_ms is not None:
             at_ms = max(at_ms, now_ms + 1)

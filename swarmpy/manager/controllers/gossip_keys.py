@@ -1,4 +1,4 @@
-"""Makes and rotates the keys of the swarm's gossip. The decision is in core/cluster/keyring.py."""
+"""Generates and rotates the gossip encryption keys, as core/cluster/keyring.py decides."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ log = structlog.get_logger()
 
 
 class GossipKeyDuty:
-    """Looks over and over; a swarm that has no keys yet gets one with the first look.
+    """A periodic task rather than a controller, because a pure decision cannot generate keys.
 
-    No control loop, for a decision cannot make keys.
+    A swarm without keys gets its first one on the first run.
     """
 
     def __init__(self, seat: Seat) -> None:
@@ -26,10 +26,10 @@ class GossipKeyDuty:
     async def run(self) -> None:
         """Rotate until cancelled."""
         every_s = self._seat.settings.gossip_keys_check_s
-        await repeat(self.look, self._seat.clock, every_s, "gossip_keys_unchanged")
+        await repeat(self.look, self._seat.clock, every_s, "gossip_key_rotation_failed")
 
     async def look(self) -> None:
-        """Take the step that is due, if one is."""
+        """Perform the next rotation step, if one is due."""
         if not any(self._after(cluster) for cluster in self._seat.store.view.clusters):
             return
 
@@ -41,7 +41,7 @@ class GossipKeyDuty:
                 log.info(
                     "gossip_keys_changed",
                     ids=[one.id for one in after.keys],
-                    seals=after.primary_id,
+                    primary=after.primary_id,
                 )
 
         await self._seat.write(decide)

@@ -1,8 +1,6 @@
-"""Makes room for waiting tasks of a higher priority. The decision is in core/orchestrator/preempt.py.
+"""Controllers that evict tasks from nodes: maintenance windows, rebalancing and preemption.
 
-Keeps tasks spread by itself, where the swarm is set to. The decision is in core/orchestrator/rebalance.py.
-
-Drains nodes for the time of their maintenance. The decision is in core/orchestrator/maintenance.py.
+The decisions are in maintenance.py, rebalance.py and preempt.py of core/orchestrator/.
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ from swarmpy.store.watch import RowChange
 
 
 class MaintenanceLoop(ControlLoop):
-    """One key per node, woken by the times of its window."""
+    """Drains nodes during their maintenance windows. One key per node."""
 
     tables: ClassVar[tuple[str, ...]] = ("nodes",)
 
@@ -42,13 +40,16 @@ class MaintenanceLoop(ControlLoop):
 
 
 BALANCE = "balance"
-"""The one key: a move changes what is best for the others."""
+"""The only key: each move changes the best placement of the other tasks."""
 MOVES_AT_ONCE = 1
 INTERVAL_S = 60.0
 
 
 class RebalanceLoop(ControlLoop):
-    """Looks now and then, not at each change: nothing is worse off for waiting."""
+    """Evens out the task spread if automatic rebalancing is enabled.
+
+    It runs at an interval rather than on every change, because rebalancing is never urgent.
+    """
 
     tables: ClassVar[tuple[str, ...]] = ("clusters",)
 
@@ -74,11 +75,14 @@ class RebalanceLoop(ControlLoop):
 
 
 ROOM = "room"
-"""The one key: who leaves for one task need not leave for another."""
+"""The only key: a task that is preempted for one pending task may also free room for another."""
 
 
 class PreemptLoop(ControlLoop):
-    """Woken by tasks that the scheduler found no node for, and by nodes."""
+    """Preempts tasks for pending tasks of higher priority.
+
+    It runs when a task becomes unschedulable or a node changes.
+    """
 
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes")
 

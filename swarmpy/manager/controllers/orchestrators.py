@@ -1,20 +1,6 @@
-"""Moves services to a new spec, and back. The decision is in core/update/rollout.py.
+"""The orchestrators: controllers that create, restart, update and orphan tasks.
 
-Keeps stateful services at their size, slot by slot. The decision is in core/orchestrator/stateful.py.
-
-Keeps replicated services at their size. The decision is in core/orchestrator/replicated.py.
-
-Gives up tasks whose node will not tell their end. The decision is in core/orchestrator/eviction.py.
-
-Runs jobs to their end. The decision is in core/orchestrator/jobs.py.
-
-Starts the runs of cron jobs. The decision is in core/orchestrator/cron.py.
-
-Keeps one task of each global service on every node. Decided in core/orchestrator/global_mode.py.
-
-Replaces tasks that ended by themselves. The decision is in core/orchestrator/restart.py.
-
-Makes the tasks of bare services. The decision is in core/orchestrator/standalone.py.
+The decisions are in core/orchestrator/, and for rolling updates in core/update/.
 """
 
 from __future__ import annotations
@@ -46,7 +32,7 @@ from swarmpy.store.watch import RowChange
 
 
 class BareLoop(FillingLoop):
-    """One key per bare service."""
+    """Creates the tasks of bare services. One key per service."""
 
     modes = frozenset({BARE})
 
@@ -57,7 +43,7 @@ class BareLoop(FillingLoop):
 
 
 class RestartLoop(ServiceLoop):
-    """One key per service."""
+    """Replaces tasks that exited, according to their restart policy. One key per service."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks")
     modes = LASTING | JOBS
@@ -70,7 +56,7 @@ class RestartLoop(ServiceLoop):
 
 
 class GlobalLoop(FillingLoop):
-    """One key per global service; any change of a node concerns them all."""
+    """Keeps one task of each global service on every node. A node change affects every key."""
 
     modes = frozenset({GLOBAL})
 
@@ -87,7 +73,7 @@ class GlobalLoop(FillingLoop):
 
 
 class CronLoop(ControlLoop):
-    """One key per cron job, woken by its time and by its runs."""
+    """Starts the runs of cron jobs. One key per cron job, woken by its schedule and its runs."""
 
     tables: ClassVar[tuple[str, ...]] = ("cron_jobs", "services")
 
@@ -108,7 +94,7 @@ class CronLoop(ControlLoop):
 
 
 class JobLoop(FillingLoop):
-    """One key per job; any change of a node may concern a global one."""
+    """Runs jobs to completion. One key per job; any node change may affect a global job."""
 
     modes = JOBS
 
@@ -126,7 +112,10 @@ class JobLoop(FillingLoop):
 
 
 class EnforceLoop(ControlLoop):
-    """One key per node, also for one that is gone while tasks name it."""
+    """Orphans tasks whose node cannot report that they stopped.
+
+    One key per node, including deleted nodes that tasks still refer to.
+    """
 
     tables: ClassVar[tuple[str, ...]] = ("nodes", "tasks")
 
@@ -147,12 +136,12 @@ class EnforceLoop(ControlLoop):
 
 
 class ReplicatedLoop(FillingLoop):
-    """One key per replicated service."""
+    """Keeps replicated services at their replica count. One key per service."""
 
     modes = frozenset({REPLICATED})
 
     def concerned(self, changes: Sequence[RowChange]) -> bool:
-        """New tasks alone matter only where they are too many: most are its own."""
+        """Ignore task creations unless they exceed the replica count: most come from here."""
         if not super().concerned(changes):
             return False
         view = self.store.view
@@ -172,7 +161,7 @@ class ReplicatedLoop(FillingLoop):
 
 
 class StatefulLoop(FillingLoop):
-    """One key per stateful service."""
+    """Keeps stateful services at their replica count, slot by slot. One key per service."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "volumes")
     modes = frozenset({STATEFUL})
@@ -191,27 +180,27 @@ class StatefulLoop(FillingLoop):
 
 
 def _is_bound(view: View, task: Task) -> bool:
-    """Say whether a task's data is on its node, and nobody has given it up."""
+    """Return whether a task has a volume that is bound to its node and not being removed."""
     used = (view.volumes.find(volume_id) for volume_id in task.volumes.values())
     return any(one is not None and is_bound(one) and not one.removing for one in used)
 
 
 class RolloutLoop(ServiceLoop):
-    """One key per service that is to last."""
+    """Performs rolling updates and rollbacks. One key per long-running service."""
 
     modes = LASTING
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self._at_rest: set[str] = set()
-        """Services that are as they are asked to be, with one task in each slot."""
+        """Services that match their spec, with one task in each slot."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._at_rest.clear()
         return super().keys(view)
 
     def concerned(self, changes: Sequence[RowChange]) -> bool:
-        """While a service is at rest, only tasks of another version and handovers matter."""
+        """For a converged service, only removed, outdated and stop-first tasks are relevant."""
         first = changes[0].new
         service = None if first is None else self.store.view.services.find(first.service_id)
         if service is None or service.id not in self._at_rest:

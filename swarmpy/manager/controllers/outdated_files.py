@@ -1,4 +1,4 @@
-"""Forgets old versions of configs and secrets once nothing refers to them any more."""
+"""Deletes old versions of configs and secrets once nothing references them."""
 
 from __future__ import annotations
 
@@ -23,33 +23,33 @@ R = TypeVar("R", Config, Secret)
 
 
 class OutdatedFiles:
-    """Looks over and over. No control loop: what it deletes must not be named by a write that is
-    under way, so it waits for its turn as these do.
+    """A periodic task rather than a controller: a pending API write may reference a version, so
+    deletions go through the same write sequencer.
     """
 
     def __init__(self, seat: Seat) -> None:
         self._seat = seat
 
     async def run(self) -> None:
-        """Forget until cancelled."""
+        """Delete unreferenced versions periodically until cancelled."""
         every_s = self._seat.settings.outdated_files_check_s
-        await repeat(self.look, self._seat.clock, every_s, "outdated_files_kept")
+        await repeat(self.look, self._seat.clock, every_s, "file_version_cleanup_failed")
 
     async def look(self) -> None:
-        """Forget what is over now."""
+        """Delete the versions that are unreferenced now."""
         if not any(_over(self._seat.store.view)):
             return
 
         def decide(tx: Editor) -> None:
             for table, row in list(_over(tx.view)):
-                log.info("file_version_forgotten", table=table, name=row.spec.name)
+                log.info("file_version_deleted", table=table, name=row.spec.name)
                 (tx.configs if table == "configs" else tx.secrets).delete(row.id)
 
         await self._seat.write(decide)
 
 
 def _over(view: View) -> Iterator[tuple[str, Config | Secret]]:
-    """Yield (table, row) of each old version that no spec, past spec or task refers to."""
+    """Yield (table, object) for each old version that no spec, revision or task references."""
     over: list[tuple[str, Config | Secret]] = [
         *(("configs", row) for row in _unnamed(view, view.configs)),
         *(("secrets", row) for row in _unnamed(view, view.secrets)),
@@ -65,7 +65,7 @@ def _over(view: View) -> Iterator[tuple[str, Config | Secret]]:
 
 
 def _unnamed(view: View, table: Table[R]) -> Iterator[R]:
-    """Yield the old versions that no spec refers to, present or past."""
+    """Yield the old versions that no current or past spec references."""
     users = (view.services, view.revisions, view.cron_jobs, view.stack_revisions)
     for rows in table.groups("family"):
         if any(row.number for row in rows):

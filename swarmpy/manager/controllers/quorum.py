@@ -1,4 +1,4 @@
-"""Makes the quorum follow the roles that are wanted, and guards it against its own loss."""
+"""Keeps Raft membership in line with the desired node roles, without ever losing quorum."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = structlog.get_logger()
 
 
 def leaving(view: View, members: Collection[str]) -> list[str]:
-    """Return the members that shall not be members: removed nodes, and workers to be. Pure."""
+    """Return the members to remove: deleted nodes and demoted managers. Pure."""
     nodes = {member: view.nodes.find(member) for member in members}
     return sorted(
         member
@@ -29,13 +29,13 @@ def leaving(view: View, members: Collection[str]) -> list[str]:
 
 
 def survives(members: Collection[str], reachable: Collection[str], gone: Collection[str]) -> bool:
-    """Return whether a quorum of what remains without `gone` can be reached. Pure."""
+    """Return whether a majority of the members that remain without `removed` is reachable. Pure."""
     remaining = set(members) - set(gone)
     return len(remaining & set(reachable)) > len(remaining) // 2
 
 
 def require_survival(seat: Seat, view: View, node: Node) -> None:
-    """Raise WrongState when the managers could not agree on anything without `node`."""
+    """Raise WrongState if removing `node` would lose quorum."""
     members = seat.consensus.members()
     if node.id not in members:
         return
@@ -46,19 +46,20 @@ def require_survival(seat: Seat, view: View, node: Node) -> None:
     remaining = set(members) - gone
     if not remaining:
         raise WrongState(
-            f"{name_of(node)} is the last manager: without it the swarm loses all it knows",
+            f"{name_of(node)} is the last manager: demoting it would lose the swarm's state",
             remedy="promote another node first: swarmpy node promote NODE",
         )
     raise WrongState(
         f"without {name_of(node)} only {len(remaining & reachable)} of {len(remaining)} managers "
-        f"answer, and {len(remaining) // 2 + 1} are needed to agree on anything",
+        f"are reachable, and a quorum needs {len(remaining) // 2 + 1}",
         remedy="start the managers that are down, or promote another node first",
     )
 
 
 class QuorumDuty:
-    """Compares members with roles, over and over. Adding is asked for by the new manager
-    itself (JoinQuorum), once its Raft listens.
+    """Periodically removes Raft members that should no longer be managers.
+
+    A new manager adds itself by calling JoinQuorum once its Raft transport is listening.
     """
 
     def __init__(self, seat: Seat) -> None:
@@ -66,10 +67,10 @@ class QuorumDuty:
 
     async def run(self) -> None:
         every_s = self._seat.settings.quorum_check_s
-        await repeat(self.look, self._seat.clock, every_s, "quorum_unchanged")
+        await repeat(self.look, self._seat.clock, every_s, "quorum_check_failed")
 
     async def look(self) -> None:
-        """Take out one member that shall leave; record who has left."""
+        """Remove at most one member, and record which nodes have left."""
         consensus = self._seat.consensus
         members = consensus.members()
         reachable = consensus.reachable() | {self._seat.node_id}
@@ -88,7 +89,7 @@ class QuorumDuty:
         await self._record(consensus.members())
 
     async def _record(self, members: Mapping[str, str]) -> None:
-        """Clear `manager` in the rows of nodes that have left: their role may follow now."""
+        """Clear `manager` on nodes that have left the quorum, so that their role can change."""
         left = [
             node.id
             for node in self._seat.store.view.nodes
@@ -101,6 +102,6 @@ class QuorumDuty:
             for node_id in left:
                 with tx.nodes.edit(node_id) as node:
                     node.ClearField("manager")
-                tell_of_node(self._seat, tx, node, "ManagerLeft", "it has left the quorum")
+                tell_of_node(self._seat, tx, node, "ManagerLeft", "left the quorum")
 
         await self._seat.write(decide)

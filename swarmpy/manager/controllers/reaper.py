@@ -1,6 +1,6 @@
-"""Removes and reattaches volumes, as core/orchestrator/reaper.py and core/allocator/volume_reattach.py decide.
+"""Controllers that delete finished tasks and removed stacks, and remove or reattach volumes.
 
-Forgets what is over. The decisions are in core/orchestrator/reaper.py and core/orchestrator/reaper.py.
+The decisions are in core/orchestrator/reaper.py and core/allocator/volume_reattach.py.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from swarmpy.store.watch import RowChange
 
 
 class TaskReapLoop(ControlLoop):
-    """One key per service, also for one that is gone while it has left tasks behind."""
+    """One key per service, including deleted services that still have tasks."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "clusters")
 
@@ -63,7 +63,7 @@ class StackReapLoop(ControlLoop):
         return [stack.id for stack in view.stacks.by("removing", "yes")]
 
     def touched(self, change: RowChange) -> Iterable[str]:
-        """Return them all: one may wait for others' services."""
+        """Return every key, because a stack may be waiting for another stack's services."""
         return self.keys(self.store.view)
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:

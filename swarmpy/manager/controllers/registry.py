@@ -1,6 +1,7 @@
-"""The control loops that keep services as they are asked to be.
+"""Lists the controllers that the leader runs.
 
-The loops that find a task its place: first what it must own, then the node it runs on.
+The placement controllers allocate a task's resources and then assign it a node. The orchestration
+controllers keep services in their desired state.
 """
 
 from __future__ import annotations
@@ -45,4 +46,4 @@ ORCHESTRATION_LOOPS: tuple[type[ControlLoop], ...] = (
     VolumeLoop,
     RouteLoop,
 )
-"""Who owns which field is in core/README.md. Each runs on the leader only."""
+"""core/README.md lists which controller owns which field."""

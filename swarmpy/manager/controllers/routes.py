@@ -1,4 +1,4 @@
-"""Tells people of routes that cannot do what they promise."""
+"""Records warning events for routes that cannot serve their traffic."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gives every pending task a node, or the reason why it has none."""
+"""Assigns pending tasks to nodes, or records why they are unschedulable."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 PENDING = "pending"
-"""The one key: what one task takes, another cannot have, so all are decided on at once."""
+"""The only key: tasks compete for the same resources, so all are scheduled together."""
 
 
 class Scheduler(ControlLoop):
-    """Woken by tasks that begin to wait, by room that others leave, and by nodes.
+    """Runs when a task becomes pending, resources are freed, or a node changes.
 
-    What a task asks for is in the task, so of services only their labels matter: affinities
-    select by them.
+    A task carries its own requirements, so only a service's labels are relevant: affinities select
+    by them.
     """
 
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes", "services", "clusters")
@@ -37,7 +37,7 @@ class Scheduler(ControlLoop):
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self._ledger: Ledger | None = None
-        """None until somebody decides, and when changes were missed."""
+        """None before the first decision and after a resync."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._ledger = None
@@ -90,7 +90,7 @@ class Scheduler(ControlLoop):
 
 
 def _is_selected_anew(old: Service | None, new: Service | None) -> bool:
-    """Say whether affinities that go by labels may be about other services now."""
+    """Return whether a service's labels changed, which can change what affinities select."""
     return old is not None and new is not None and old.spec.labels != new.spec.labels
 
 
@@ -103,7 +103,7 @@ def _begins_to_wait(old: Task | None, new: Task | None) -> bool:
 
 
 def _leaves_room(old: Task | None, new: Task | None) -> bool:
-    """Say whether others may go where a task was, or where room was kept for it."""
+    """Return whether a change may free resources that a task used or had reserved."""
     if old is None or not (old.node_id or old.nominated_node_id):
         return False
     return (

@@ -1,4 +1,4 @@
-"""A control loop whose keys are services: it is woken by them, their tasks and their nodes."""
+"""Base classes for controllers that are keyed by service and watch its tasks and nodes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from swarmpy.store.watch import RowChange
 
 
 class ServiceLoop(ControlLoop):
-    """Decides for one service at a time, of the modes it names."""
+    """Reconciles one service at a time, for the service modes in `modes`."""
 
     tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes")
     modes: ClassVar[frozenset[str]]
@@ -29,11 +29,11 @@ class ServiceLoop(ControlLoop):
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self.mine: dict[str, None] = {}
-        """Ids of the services of its modes, in order."""
+        """Ids of the services with these modes, as an ordered set."""
 
     @abstractmethod
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
-        """Return what is missing for a service of one of the modes. Pure."""
+        """Return the actions that reconcile a service. Pure."""
 
     def keys(self, view: View) -> Iterable[str]:
         self.mine = {row.id: None for row in view.services if mode_of(row) in self.modes}
@@ -58,7 +58,7 @@ class ServiceLoop(ControlLoop):
 
     @abstractmethod
     def concerned(self, changes: Sequence[RowChange]) -> bool:
-        """Say whether these changes of a service's tasks could make the loop decide otherwise."""
+        """Return whether these changes to a service's tasks could change the decision."""
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         service = view.services.find(key)
@@ -68,7 +68,7 @@ class ServiceLoop(ControlLoop):
 
 
 class StartingLoop(ServiceLoop):
-    """Makes a service's first tasks, so it looks again when what the service waits for is up."""
+    """Creates a service's first tasks, so it also runs when a dependency becomes ready."""
 
     def touched(self, change: RowChange) -> Iterable[str]:
         touched = super().touched(change)
@@ -88,7 +88,7 @@ class StartingLoop(ServiceLoop):
         return touched
 
     def may_start(self, view: View, service: Service, tasks: list[Task]) -> bool:
-        """Say whether the service has begun already, or all that it depends on is up."""
+        """Return whether the service has already started, or all of its dependencies are ready."""
 
         def find(name: str) -> Service | None:
             return next(iter(view.services.by("name", name)), None)
@@ -102,18 +102,18 @@ class StartingLoop(ServiceLoop):
 
 
 class FillingLoop(StartingLoop):
-    """Keeps slots filled: it is concerned by slots that are taken and given up, and by tasks
-    that must, or had better, leave their node.
+    """Keeps slots filled. It runs when a slot is taken or released, or a task is to be evicted.
 
-    That waits for the disruption budget of their service, so meanwhile it is concerned by
-    whatever runs and whatever does no more; and so it is where tasks come and go in order.
+    Evictions wait for the service's disruption budget, so while one is pending the controller also
+    runs when any task starts or stops serving. The same applies to stateful services, whose tasks
+    start and stop in order.
     """
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self._drained: set[str] = set()
         self._evicted: set[str] = set()
-        """Tasks that were asked to leave, and have not."""
+        """Evicted tasks that still occupy their slot."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._drained = {node.id for node in view.nodes if is_drained(node)}
@@ -143,15 +143,16 @@ class FillingLoop(StartingLoop):
         return bool(self._drained or self._evicted) and serves_otherwise(old, new)
 
     def _may_leave(self, old: Task, new: Task) -> bool:
-        """Say whether the node that a task was given may have become one that it cannot stay on:
-        the scheduler knew what had come before the task began to wait.
+        """Return whether a task's newly assigned node may have become unsuitable.
+
+        The scheduler has seen only the node changes from before the task became pending.
         """
         node = self.store.view.nodes.find(new.node_id)
         return node is None or node.version > old.version or bool(node.spec.taints)
 
 
 def _is_of_a_row(old: Task | None, new: Task | None) -> bool:
-    """Say whether others of a stateful service may wait for what becomes of this task."""
+    """Return whether this is a stateful task, which other tasks of its service may wait for."""
     task = new or old
     return task is not None and bool(task.name)
 
@@ -165,6 +166,6 @@ def tasks_of(view: View, service: Service) -> list[Task]:
 
 
 def nodes_of(view: View, tasks: Iterable[Task]) -> Mapping[str, Node]:
-    """Return the nodes that tasks are on, by id; those that were removed are missing."""
+    """Return the nodes of these tasks by id, omitting deleted nodes."""
     ids = {task.node_id for task in tasks}
     return {node.id: node for node_id in ids if (node := view.nodes.find(node_id)) is not None}

@@ -17,7 +17,7 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 TASKS_PER_MS = 5
-"""Rate limit: a stack with 5,000 tasks is judged at most once per second."""
+"""Rate limit: a stack with 5,000 tasks is evaluated at most once per second."""
 
 
 class StackOutcomeLoop(ControlLoop):
@@ -28,7 +28,9 @@ class StackOutcomeLoop(ControlLoop):
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self._open: dict[str, range] = {}
-        """Stacks whose outcome can still change -> the times at which they are not judged again."""
+        """Stacks whose outcome can still change -> the period (ms) in which they are not
+        evaluated.
+        """
 
     def keys(self, view: View) -> Iterable[str]:
         self._open.clear()

@@ -1,1 +1,1 @@
-"""One stream per agent: assignments go down, statuses and heartbeats come up."""
+"""One stream per agent: the leader sends assignments and receives statuses and heartbeats."""

@@ -1,4 +1,4 @@
-"""Answers `Session`: lets a node in, tells it what it must hold, hears what it reports."""
+"""Handles the `Session` RPC: registers a node, sends its assignments and processes its reports."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ log = structlog.get_logger()
 
 
 class Agents:
-    """The agents' side of the dispatcher."""
+    """Serves agent sessions."""
 
     def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
         self._seat = seat
@@ -46,7 +46,7 @@ class Agents:
         self._versions = VersionCheck(seat)
 
     async def session(self, peer: Peer, messages: AsyncIterator[AgentMessage], send: Send) -> None:
-        """Serve one agent until it goes, is removed, or this manager stops leading."""
+        """Serve one agent until it disconnects or is removed, or leadership is lost."""
         lead = self._lead()
         require_node(self._seat.store.view, peer)
         require_valid(self._seat.store.view, peer.certificate)
@@ -86,13 +86,11 @@ class Agents:
                         return message.hello
                     break
         except TimeoutError:
-            raise TimedOut(
-                f"the agent opened a session and said nothing for {timeout_s} s"
-            ) from None
-        raise InvalidInput("a session begins with a Hello")
+            raise TimedOut(f"the agent did not send a Hello within {timeout_s} s") from None
+        raise InvalidInput("the first message of a session must be a Hello")
 
     async def _enlist(self, peer: Peer, hello: Hello) -> None:
-        """Store what the node says of itself, and that it is up."""
+        """Store the node's description and addresses, and mark it ready if its engine responds."""
 
         def decide(tx: Editor) -> None:
             require_node(tx.view, peer)
@@ -160,7 +158,7 @@ class Agents:
         await self._seat.write(decide)
 
     def _take(self, tx: Editor, node: Node, description: NodeDescription) -> None:
-        """Store what a node says of itself, and tell people which networks hide what it has now."""
+        """Store a node's description, and warn if a network overlaps one of its new subnets."""
         new = [way for way in description.subnets if way not in node.description.subnets]
         node.description.CopyFrom(description)
         changed = Node(description=NodeDescription(hostname=name_of(node), subnets=new))
@@ -179,7 +177,7 @@ class Agents:
         await self._seat.write(decide)
 
     async def _note_disk(self, node_id: str, pressure: str) -> None:
-        """Store whether a node's disk has room, and tell people of a change."""
+        """Store a node's disk pressure, and record an event when it changes."""
         if self._seat.store.view.nodes.get(node_id).status.disk_pressure == pressure:
             return
 
@@ -187,13 +185,17 @@ class Agents:
             with tx.nodes.edit(node_id) as node:
                 node.status.disk_pressure = pressure
                 reason = "DiskPressure" if pressure else "DiskRoom"
-                said = f"takes no new tasks: {pressure}" if pressure else "its disk has room again"
+                said = (
+                    f"not accepting new tasks: {pressure}"
+                    if pressure
+                    else "disk pressure has ended"
+                )
                 tell_of_node(self._seat, tx, node, reason, said, warning=bool(pressure))
 
         await self._seat.write(decide)
 
     async def _note_engine(self, node_id: str, silence: str) -> None:
-        """Store whether a node's engine answers, and tell people of a change."""
+        """Store whether a node's engine responds, and record an event when that changes."""
         if self._seat.store.view.nodes.get(node_id).status.engine_silence == silence:
             return
 
@@ -202,20 +204,24 @@ class Agents:
                 node.status.engine_silence = silence
                 node.status.engine_silent_since_ms = self._seat.now_ms if silence else 0
                 reason = "EngineSilent" if silence else "EngineAnswers"
-                said = f"takes no new tasks: {silence}" if silence else "its engine answers again"
+                said = (
+                    f"not accepting new tasks: {silence}"
+                    if silence
+                    else "the engine is responding again"
+                )
                 tell_of_node(self._seat, tx, node, reason, said, warning=bool(silence))
 
         await self._seat.write(decide)
 
     async def _close_ports(self, node_id: str, ports: Sequence[ClosedPort]) -> None:
-        """Store which published ports do not answer on a node, and tell people of new ones."""
+        """Store the published ports that a node failed to open, and record events for new ones."""
 
         def decide(tx: Editor) -> None:
             with tx.nodes.edit(node_id) as node:
                 for port in ports:
                     if port not in node.status.closed_ports:
                         name = port_name(port.protocol, port.port)
-                        said = f"port {name} does not answer here: {port.reason}"
+                        said = f"cannot open port {name} on this node: {port.reason}"
                         tell_of_node(self._seat, tx, node, "PortNotOpened", said, warning=True)
                 del node.status.closed_ports[:]
                 node.status.closed_ports.extend(ports)
@@ -224,7 +230,7 @@ class Agents:
 
 
 def _take_answer(lead: Lead, node_id: str, message: AgentMessage) -> None:
-    """Hand what a node was asked for to whoever asked."""
+    """Pass a node's response to the broker that requested it."""
     match message.WhichOneof("message"):
         case "probes":
             lead.probes.reported(node_id, message.probes)
@@ -233,4 +239,4 @@ def _take_answer(lead: Lead, node_id: str, message: AgentMessage) -> None:
         case "usage":
             lead.measuring.reported(node_id, message.usage)
         case _:
-            raise InvalidInput("an agent says Hello once, and nothing that is unknown")
+            raise InvalidInput("unexpected agent message: a second Hello or an unknown type")

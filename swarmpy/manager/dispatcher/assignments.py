@@ -1,4 +1,7 @@
-"""What a node must hold: its tasks, all they refer to, the services that they reach. Pure."""
+"""Computes a node's assignments: its tasks, what they reference, and the services they reach.
+
+Every function here is free of I/O.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ Item: TypeAlias = (
 )  # fmt: skip
 R = TypeVar("R", Config, Secret)
 Held: TypeAlias = dict[tuple[str, str], Item]
-"""(table, id) -> the shared row, which is read-only and replaced when it changes."""
+"""(table, id) -> the store's object, which is read-only and is replaced when it changes."""
 
 _FIELD_OF = {
     "tasks": "task",
@@ -66,11 +69,11 @@ _FIELD_OF = {
 
 
 def held_by(node_id: str, view: View, balancers: Balancers) -> Held:
-    """Return everything that `node_id` must hold now.
+    """Return the complete current assignments of a node.
 
-    Tasks count from ASSIGNED until their row is deleted, so that ended ones keep their logs.
-    Secrets are given for as long as a task of the node may need them, and to no other node.
-    Volumes, as long as one needs them, and from then on only to be removed.
+    A task is included from ASSIGNED until it is deleted, so that finished tasks keep their logs. A
+    secret is included only while a task on the node may need it. A volume is included while a task
+    needs it, and afterwards only to have the node remove it.
     """
     held: Held = {}
     for task in view.tasks.by("node_id", node_id):
@@ -93,14 +96,14 @@ def held_by(node_id: str, view: View, balancers: Balancers) -> Held:
 
 
 def _guarding(held: Held, balancers: Balancers) -> Iterator[tuple[tuple[str, str], Item]]:
-    """Yield what is about the tasks that are held."""
+    """Yield the compiled network policies that select the assigned tasks."""
     tasks = [item for item in held.values() if isinstance(item, Task)]
     addresses = {one.address.partition("/")[0] for task in tasks for one in task.addresses[:]}
     return ((("guards", guard.id), guard) for guard in balancers.guards.about(addresses))
 
 
 def only_adds(node_id: str, tasks: Sequence[Task | None]) -> bool:
-    """Say whether what these tasks have become takes nothing away that the node must hold."""
+    """Return whether these changed tasks can only add to the node's assignments."""
     return all(
         task is not None
         and task.node_id == node_id
@@ -116,9 +119,9 @@ def addition(
     balancers: Balancers,
     version: int,
 ) -> ManagerMessage | None:
-    """Add tasks to what a node holds; return what it must be told, None for nothing.
+    """Add tasks to a node's assignments. Return the diff to send, or None if it is empty.
 
-    So much less is looked at than for `held_by` when a node with many tasks gets one more.
+    This is much cheaper than `assignments_for` when a node with many tasks gets one more.
     """
     added: Held = {}
     for task in tasks:
@@ -143,7 +146,7 @@ def _reached_on(
 
 
 class Named(NamedTuple):
-    """What a task's spec refers to."""
+    """The objects that a task spec references."""
 
     configs: tuple[FileReference, ...]
     secrets: tuple[FileReference, ...]
@@ -153,7 +156,7 @@ class Named(NamedTuple):
 
 @lru_cache(maxsize=1024)
 def _named_in(spec: bytes) -> Named:
-    """Tasks of one service have equal specs: each is read once."""
+    """Cached because the tasks of one service have equal specs."""
     read = TaskSpec.FromString(spec)
     return Named(
         tuple(config_references(read)),
@@ -189,7 +192,7 @@ def _volumes_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]
 
 
 def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str, str], Item]]:
-    """Yield the version that a reference means; of what follows in place, the newest."""
+    """Yield the referenced version, or the newest one for a reference that is updated in place."""
     row = table.find(reference.id) if reference.id else None
     name = table.schema.name
     if is_live(reference) and (row := newest_of(table.by("family", reference.name))) is not None:
@@ -200,20 +203,20 @@ def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str
 
 
 def held_as(ids: Iterable[str], families: Iterable[str]) -> list[tuple[str, str]]:
-    """Return under which keys nodes hold configs: as themselves, and to follow the newest."""
+    """Return the assignment keys for configs, both by id and as the newest version of a name."""
     themselves = [("configs", row_id) for row_id in ids]
     return themselves + [("newest", f"configs/{family}") for family in families]
 
 
 def whole_set(held: Held, version: int) -> AssignmentSet:
-    """Return the message after which an agent forgets everything else."""
+    """Return a full assignment set, which replaces everything that the agent has."""
     whole = AssignmentSet(version=version)
     _put(whole.items.add, held.items())
     return whole
 
 
 def difference(before: Held, after: Held, version: int) -> AssignmentDiff | None:
-    """Return what leads from `before` to `after`; None when an agent would see no change."""
+    """Return the diff from `before` to `after`, or None if it is empty."""
     diff = AssignmentDiff(applies_to=version, results_in=version + 1)
     _put(diff.changed.add, _news(before, after))
     diff.removed.extend(
@@ -225,7 +228,7 @@ def difference(before: Held, after: Held, version: int) -> AssignmentDiff | None
 
 
 def _news(before: Held, after: Held) -> Iterator[tuple[tuple[str, str], Item]]:
-    """Yield what an agent would see change, or come."""
+    """Yield the assignments that are new or changed."""
     return (
         (key, item)
         for key, item in after.items()
@@ -234,13 +237,13 @@ def _news(before: Held, after: Held) -> Iterator[tuple[tuple[str, str], Item]]:
 
 
 def _put(add: Callable[[], Assignment], entries: Iterable[tuple[tuple[str, str], Item]]) -> None:
-    """Fill messages in place: these are copied thousands of times a second."""
+    """Fill messages in place, because assignments are copied thousands of times per second."""
     for (table, _), item in entries:
         getattr(add(), _FIELD_OF[table]).CopyFrom(item)
 
 
 def _same(before: Item, after: Item) -> bool:
-    """Tell whether an agent would learn nothing: statuses are its own to report."""
+    """Compare assignments, ignoring task statuses because the agent itself reports them."""
     if before is after:
         return True
     if isinstance(before, Task) and isinstance(after, Task):

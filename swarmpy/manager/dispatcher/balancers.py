@@ -1,8 +1,8 @@
-"""What nodes are told of services and network policies, kept up to date for all sessions at once.
+"""Caches the service endpoints and network policies that are sent to nodes, for all sessions.
 
-Every node is told of a service with a port that is published in the mesh, or routed; of any other,
-those nodes that share a network with it. So most changes of most services concern few nodes,
-however many there are.
+A service with a routing mesh port or a routed port is sent to every node. Any other service is sent
+only to the nodes that share a network with it. Most service changes therefore affect few nodes,
+regardless of cluster size.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from swarmpy.store.watch import Commit, RowChange, changes_of
 
 @dataclass(slots=True)
 class Concerned:
-    """Who must look again."""
+    """The nodes whose assignments must be recomputed."""
 
     everybody: bool = False
     networks: set[str] = field(default_factory=set)
-    """Nodes that are on one of these."""
+    """The nodes that are attached to one of these networks."""
 
     def add(self, balancer: ServiceEndpoints | None) -> None:
         if balancer is not None:
@@ -39,26 +39,26 @@ class Concerned:
 
 
 class Balancers:
-    """Recomputes only what a commit touched; an unchanged balancer stays the same object."""
+    """Recomputes only the endpoints that a commit affects. Unchanged ones stay the same object."""
 
     def __init__(self) -> None:
         self.guards = Guards()
         self.index = 0
-        """Of the store: what is told is as new, or newer."""
+        """The cached endpoints are at least as new as this store index."""
         self._told: dict[str, ServiceEndpoints] = {}
-        """Of services and of load balancers that stand apart, by id."""
+        """The endpoints of services and standalone load balancers, by id."""
         self._everywhere: set[str] = set()
-        """Those that every node is told of."""
+        """Ids of the entries that every node receives."""
         self._on_network: dict[str, set[str]] = {}
-        """Network id -> those that have an address or a name there."""
+        """Network id -> ids of the entries that have an address or a name on that network."""
 
     def told_on(self, networks: Collection[str]) -> Iterator[ServiceEndpoints]:
-        """Yield what a node is told that is on these networks."""
+        """Yield the endpoints for a node that is attached to these networks."""
         ids = self._everywhere.union(*(self._on_network.get(one, ()) for one in networks))
         return (self._told[service_id] for service_id in sorted(ids))
 
     def follow(self, view: View, commits: Iterable[Commit]) -> Concerned:
-        """Take commits in; return whom the changes concern."""
+        """Update the cache from commits, and return the affected nodes."""
         commits = list(commits)
         self.index = max((commit.index for commit in commits), default=self.index)
         touched = self._touched(view, commits)
@@ -69,7 +69,7 @@ class Balancers:
         return concerned
 
     def _touched(self, view: View, commits: Collection[Commit]) -> set[str]:
-        """Return the ids of what may be told otherwise now."""
+        """Return the ids of the entries that may have changed."""
         nodes = changes_of(commits, "nodes")
         if any(commit.resync for commit in commits) or any(map(_moves, nodes)):
             return {*self._told, *(row.id for row in (*view.services, *view.load_balancers))}
@@ -107,7 +107,7 @@ class Balancers:
 
 
 def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoints | None:
-    """Return what is told of a service or load balancer; None when that would be nothing."""
+    """Return the endpoints of a service or load balancer, or None if no node needs them."""
     row = view.services.find(row_id) or view.load_balancers.find(row_id)
     if row is None:
         return None
@@ -135,7 +135,7 @@ def told_of(view: View, row_id: str, nodes: Mapping[str, Node]) -> ServiceEndpoi
 
 
 def _reached_by(view: View, rows: Iterable[Task]) -> Iterator[str]:
-    """Yield the ids of what may lead to these tasks."""
+    """Yield the ids of the services and load balancers that may route to these tasks."""
     for task in rows:
         if is_running(task):
             yield task.service_id
@@ -144,6 +144,6 @@ def _reached_by(view: View, rows: Iterable[Task]) -> Iterator[str]:
 
 
 def _moves(change: RowChange) -> bool:
-    """Say whether a node came, went, or is reached by another address."""
+    """Return whether a node was added or removed, or changed its address."""
     old, new = change.old, change.new
     return old is None or new is None or old.status.address != new.status.address

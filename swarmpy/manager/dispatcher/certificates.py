@@ -1,4 +1,4 @@
-"""The certificates that ingress routers show: those in secrets, and those that managers got."""
+"""Lists the TLS certificates for ingress routers: from secrets, the cluster CA and ACME."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from swarmpy.pb.objects_pb2 import Route
 from swarmpy.store.view import View
 
 CHAIN_KEY, KEY_KEY = "tls.crt", "tls.key"
-"""Of a secret, as Kubernetes calls them."""
+"""The keys of a TLS secret, as in Kubernetes."""
 
 
 def server_certificates(view: View) -> Iterator[ServerCertificate]:
-    """Yield what routers show now. Private keys go to nodes with a router alone."""
+    """Yield the certificates that routers serve. Only nodes with a router get the private keys."""
     for route in view.routes:
         if route.spec.tls.secret and (shown := _in_secret(view, route)) is not None:
             yield shown

@@ -1,9 +1,9 @@
-"""Says when a task that is to stop gets no new requests any more, so that it can end at once.
+"""Detects when a stopping task no longer receives new requests, so that it can stop immediately.
 
-    commit 7 stops a task ──> nodes that may route to it ──> each: "my routes follow 7"
-    its agent <───────────────── "it has left" <──────────── all of them
+    commit 7 stops a task ──> nodes that may route to it ──> each reports routes index 7
+    its agent <──────────────── LeftTasks <───────────────── all have reported
 
-Nothing here is kept: an agent that hears nothing goes on after `core.step.DRAIN_MAX_S`.
+Nothing is persisted: an agent that gets no notification stops the task after `DRAIN_MAX_S`.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from swarmpy.store.watch import RowChange
 
 @dataclass(frozen=True, slots=True)
 class _Leave:
-    """Tasks that one round of commits stops."""
+    """The tasks that one batch of commits stops."""
 
     index: int
     tasks: tuple[Task, ...]
     since_s: float
     routers: set[str]
-    """Nodes whose routes may lead to them yet."""
+    """Nodes that may still route to the tasks."""
 
 
 class Leaving:
-    """What nodes have yet to leave out of their routes."""
+    """Tracks which nodes have yet to remove stopping tasks from their routes."""
 
     def __init__(self) -> None:
         self._leaves: list[_Leave] = []
@@ -36,25 +36,25 @@ class Leaving:
     def begin(
         self, index: int, tasks: Iterable[Task], routers: Iterable[str], now_s: float
     ) -> None:
-        """Wait until these nodes' routes follow the store's index."""
+        """Start waiting for these nodes to update their routes to a store index."""
         self._leaves = [one for one in self._leaves if now_s - one.since_s < DRAIN_MAX_S]
         self._leaves.append(_Leave(index, tuple(tasks), now_s, set(routers)))
 
     def follows(self, node_id: str, index: int) -> None:
-        """Note how new a node's routes are."""
+        """Record the store index that a node's routes have reached."""
         for leave in self._leaves:
             if leave.index <= index:
                 leave.routers.discard(node_id)
 
     def taken(self) -> Iterator[Task]:
-        """Yield each task once that all nodes have left out by now."""
+        """Remove and yield the tasks that no node routes to any more."""
         left = [leave for leave in self._leaves if not leave.routers]
         self._leaves = [leave for leave in self._leaves if leave.routers]
         return (task for leave in left for task in leave.tasks)
 
 
 def stopped(changes: Iterable[RowChange]) -> list[Task]:
-    """Return the tasks that these changes, all of tasks, ask to stop."""
+    """Return the tasks that these task changes newly mark for stopping."""
     return [
         change.new
         for change in changes

@@ -1,4 +1,4 @@
-"""What a node is told so that it can take part in gossip."""
+"""Builds the settings that a node needs to join gossip."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.store.view import View
 
 ADDRESSES_MAX = 8
-"""Nodes that one node is told to join by; any one of them that answers knows the rest."""
+"""Seed addresses sent to one node. One reachable seed is enough to discover the rest."""
 
 
 def access_of(view: View) -> GossipAccess | None:
-    """Return keys, the pace, and who was removed lately; None before there are keys."""
+    """Return the keys, timing profile and recently removed nodes, or None if there are no keys."""
     for cluster in view.clusters:
         if cluster.gossip_keys.keys:
             return GossipAccess(
@@ -24,7 +24,7 @@ def access_of(view: View) -> GossipAccess | None:
 
 
 def addresses_for(node_id: str, view: View) -> list[str]:
-    """Return where a node finds others that take part, managers first."""
+    """Return the seed addresses for a node, managers first."""
     workers = (node for node in view.nodes if not node.HasField("manager"))
     others = (
         node.status.gossip_address

@@ -1,4 +1,4 @@
-"""What nodes are told of network policies, kept up to date for all sessions at once."""
+"""Compiles network policies to addresses, and caches the result for all sessions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from swarmpy.store.watch import Commit, RowChange, changes_of
 
 
 class Told(NamedTuple):
-    """A guard, and whom it is about."""
+    """A compiled policy, with the addresses and networks of the tasks that it selects."""
 
     guard: Guard
     addresses: frozenset[str]
@@ -32,8 +32,9 @@ NOBODY: Final = Told(Guard(), frozenset(), frozenset())
 
 
 class Guards:
-    """Recomputes the policies that look at who came or went; an unchanged guard stays the same
-    object. A swarm without policies costs nothing.
+    """Recomputes only the policies that match added or removed tasks.
+
+    An unchanged policy stays the same object, and a swarm without policies does no work.
     """
 
     def __init__(self) -> None:
@@ -43,11 +44,11 @@ class Guards:
         """None while there are no policies."""
 
     def about(self, addresses: Collection[str]) -> Iterator[Guard]:
-        """Yield those that are about somebody at one of these addresses."""
+        """Yield the policies that select a task with one of these addresses."""
         return (one.guard for one in self._told.values() if not one.addresses.isdisjoint(addresses))
 
     def follow(self, view: View, commits: Iterable[Commit]) -> set[str]:
-        """Take commits in; return the networks of those who are guarded otherwise than before."""
+        """Update the cache from commits, and return the networks on which a policy changed."""
         changes = changes_of(commits, "tasks", "stacks", "network_policies")
         if not len(view.network_policies):
             self._groups, touched = None, set(self._told)
@@ -69,7 +70,7 @@ class Guards:
         return {network for one in touched for network in self._refresh(view, one)}
 
     def _refresh(self, view: View, policy_id: str) -> frozenset[str]:
-        """Return the networks where its guard is another one than before."""
+        """Recompile one policy, and return the networks that a change in it affects."""
         before, policy = self._told.pop(policy_id, NOBODY), view.network_policies.find(policy_id)
         if policy is None or self._groups is None:
             return before.networks
@@ -91,7 +92,7 @@ def _all_groups(view: View) -> Groups:
 
 
 def _moved(view: View, groups: Groups, changes: Iterable[RowChange]) -> set[Group]:
-    """Let tasks join and leave; return the groups that are not as they were."""
+    """Add tasks to their groups or remove them, and return the groups that changed."""
     moved: set[Group | None] = set()
     for change in changes:
         if change.table == "tasks" and _is_there(change.old) != _is_there(change.new):
@@ -111,7 +112,7 @@ def _is_there(task: Task | None) -> bool:
 
 
 def _renames_stack(change: RowChange) -> bool:
-    """Say whether a stack that was there is selected by other labels now, or gone."""
+    """Return whether an existing stack's labels changed, or it was deleted."""
     if change.table != "stacks" or change.old is None:
         return False
     return stack_labels(change.old) != stack_labels(change.new)

@@ -1,15 +1,16 @@
-"""Says which nodes are up. Heartbeats stay in the leader's memory; only changes are stored.
+"""Tracks which nodes are up. Heartbeats stay in the leader's memory; only changes are stored.
 
-A node is DOWN after three periods of silence and READY again with the next thing it says; after
-one period already when its neighbours are certain that it is dead, or that it left, unless they say
-so of many nodes at once: that may as well be a fault of the network. When this manager begins to
-lead, nodes have to find it first, so each gets `takeover_s`, except the managers that do not answer
-as such. When it was itself asleep, each gets three periods anew: whoever did not listen cannot say
-who was silent.
+A node is DOWN after three heartbeat periods without a message, and READY again with its next
+message. One period is enough if gossip is certain that the node is dead or has left, unless gossip
+reports many nodes at once, which could be a network partition.
 
-A node is DOWN, too, when its engine has been silent for `engine_grace_s`, though its agent goes on
-speaking: nothing can be started or stopped there. Its agent hears what is wanted all the same, and
-sees to it once the engine answers.
+After a leader change, nodes first have to find the new leader, so each gets `takeover_s`, except
+managers that Raft cannot reach. If the leader itself was stalled, every node gets three more
+periods, because its messages could not have been received.
+
+A node is also DOWN when its engine has been unresponsive for `engine_grace_s`, even if its agent
+still sends heartbeats, because no task can start or stop there. The agent keeps receiving
+assignments and applies them once the engine responds.
 """
 
 from __future__ import annotations
@@ -34,23 +35,23 @@ GONE = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 
 
 class Liveness:
-    """Hears every message of every session, and looks twice per period."""
+    """Records the time of every agent message, and checks all nodes twice per heartbeat period."""
 
     def __init__(self, seat: Seat, roster: Roster) -> None:
         self._seat = seat
         self._roster = roster
         self._heard_at: dict[str, float] = {}
         self.table_hashes: dict[str, int] = {}
-        """Node id -> what its last heartbeat said of the endpoints that it knows."""
+        """Node id -> the hash of its endpoint table, from its last heartbeat."""
         self._looked_at = seat.clock.monotonic()
         self._skewed: set[str] = set()
 
     def heard(self, node_id: str) -> None:
-        """Note that a node said something just now."""
+        """Record that a message from a node has just arrived."""
         self._heard_at[node_id] = self._seat.clock.monotonic()
 
     async def clock_of(self, node_id: str, sent_at_ms: int) -> None:
-        """Tell people, once, of a node whose clock is far from this manager's."""
+        """Record one warning event if a node's clock differs too much from this manager's."""
         skew_s = (sent_at_ms - self._seat.now_ms) / 1000
         if abs(skew_s) <= self._seat.settings.agent_clock_skew_s or node_id in self._skewed:
             return
@@ -66,7 +67,7 @@ class Liveness:
         await self._seat.write(decide)
 
     async def run(self) -> None:
-        """Store who is up and who is not, until cancelled."""
+        """Store node state changes until cancelled."""
         while True:
             period_s = self._seat.heartbeat_s
             await self._seat.clock.sleep(period_s / 2)
@@ -76,7 +77,7 @@ class Liveness:
                 continue
 
     async def look(self, period_s: float) -> None:
-        """Compare what is stored with what was heard, and store the differences."""
+        """Compare the stored node states with the heartbeat times, and store the differences."""
         now = self._seat.clock.monotonic()
         nodes = list(self._seat.store.view.nodes)
         overslept = now - self._looked_at > 2 * period_s
@@ -102,12 +103,13 @@ class Liveness:
             return
         async with self._seat.store.update() as tx:
             for node_id, state in changes.items():
-                if not tx.is_full:  # the others, at the next look
+                if not tx.is_full:  # the rest are stored by the next check
                     store_state(self._seat, tx, node_id, state)
 
     def _quiet_s(self, node: Node, now: float) -> float:
-        """Return how long a node has said nothing; for ever when it has no engine, which only
-        one that is connected can have said lately.
+        """Return the time since a node's last message, or infinity if its engine has timed out.
+
+        The engine state counts only for connected nodes; for others it may be stale.
         """
         if node.status.engine_silence and node.id in self._roster:
             silent_s = (self._seat.now_ms - node.status.engine_silent_since_ms) / 1000
@@ -116,7 +118,7 @@ class Liveness:
         return now - self._heard_at[node.id]
 
     def _called_dead(self, nodes: Sequence[Node]) -> frozenset[str]:
-        """Return the nodes that gossip is certain to be gone; none when they are too many."""
+        """Return the nodes that gossip is certain are gone, or none if there are too many."""
         members = self._seat.neighbours.picture.members
         dead = {
             node.id
@@ -126,15 +128,15 @@ class Liveness:
         newly = [node for node in nodes if node.id in dead and node.status.state != NODE_STATE_DOWN]
         most = max(1, int(len(nodes) * self._seat.settings.gossip_deaths_max))
         if len(newly) > most:
-            log.warning("gossip_deaths_not_believed", nodes=len(newly), most=most)
+            log.warning("gossip_deaths_ignored", nodes=len(newly), limit=most)
             return frozenset()
         return frozenset(dead)
 
     def _head_start_s(self, node: Node, silence_s: float) -> float:
-        """Return how much longer than others a node may be silent that was never heard here."""
+        """Return the extra time for a node that has not yet connected to this leader."""
         consensus = self._seat.consensus
         if node.id in consensus.members() and node.id not in consensus.reachable():
-            return 0.0  # it would have voted, or followed: most likely it is what led before
+            return 0.0  # an unreachable Raft member is most likely the previous leader
         return max(0.0, self._seat.settings.takeover_s - silence_s)
 
 
@@ -147,7 +149,7 @@ def states_to_store(
     connected: Iterable[str],
     dead: Collection[str],
 ) -> dict[str, NodeState.ValueType]:
-    """Return the nodes whose stored state is not what was heard. Pure."""
+    """Return the new state of each node whose stored state is outdated. Pure."""
     connected = frozenset(connected)
     changes: dict[str, NodeState.ValueType] = {}
     for node in nodes:
@@ -160,14 +162,14 @@ def states_to_store(
 
 
 def store_state(seat: Seat, tx: Editor, node_id: str, state: NodeState.ValueType) -> None:
-    """Write a node's state, with the event that people see; nothing when it is that already."""
+    """Set a node's state and record an event. Does nothing if the state is unchanged."""
     with tx.nodes.edit(node_id) as node:
         if node.status.state == state:
             return
         node.status.state = state
         node.status.since_ms = seat.now_ms
         if state == NODE_STATE_DOWN:
-            silence = "nothing heard from it for three heartbeats"
+            silence = "missed three heartbeats"
             node.status.message = node.status.engine_silence or silence
             tell_of_node(seat, tx, node, "NodeDown", node.status.message, warning=True)
         else:

@@ -1,4 +1,4 @@
-"""Answers nodes about what they are: certificates, the quorum, and joins passed on."""
+"""Handles membership RPCs: certificate renewal, joining the quorum, and forwarded joins."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ from swarmpy.store.transaction import Editor
 log = structlog.get_logger()
 
 NAME_MAX = 64
-"""Of a common name (RFC 5280)."""
+"""Maximum length of a common name (RFC 5280)."""
 
 
 class Membership:
-    """The nodes' side of the dispatcher, beside their sessions."""
+    """The dispatcher's unary RPCs."""
 
     def __init__(self, seat: Seat, lead: Callable[[], Lead]) -> None:
         self._seat = seat
@@ -44,7 +44,7 @@ class Membership:
     async def renew_certificate(
         self, peer: Peer, request: RenewCertificateRequest
     ) -> RenewCertificateResponse:
-        """Sign a certificate for the node that asks, with the role it shall have now."""
+        """Issue a certificate to the calling node, with the role that it should have now."""
         self._lead()
         view = await self._seat.read()
         node = require_node(view, peer)
@@ -72,13 +72,13 @@ class Membership:
         return ReportCaResponse()
 
     async def join_quorum(self, peer: Peer, request: JoinQuorumRequest) -> JoinQuorumResponse:
-        """Make a manager a voter. Asking again does no harm."""
+        """Add a manager to Raft as a voter. Idempotent."""
         self._lead()
         manager = request.manager
         node = require_manager(await self._seat.read(), peer)
         require_valid(self._seat.store.view, peer.certificate)
         if not manager.raft_address or not manager.api_address:
-            raise InvalidInput("a manager joins the quorum with its Raft and its API address")
+            raise InvalidInput("joining the quorum requires a Raft address and an API address")
         consensus = self._seat.consensus
         if consensus.members().get(node.id) != manager.raft_address:
             await consensus.add_member(node.id, manager.raft_address)
@@ -86,7 +86,9 @@ class Membership:
         def decide(tx: Editor) -> None:
             with tx.nodes.edit(peer.node_id) as joined:
                 if not joined.HasField("manager"):
-                    tell_of_node(self._seat, tx, joined, "ManagerJoined", "it votes from now on")
+                    tell_of_node(
+                        self._seat, tx, joined, "ManagerJoined", "joined the quorum as a voter"
+                    )
                 joined.manager.CopyFrom(manager)
                 joined.role = peer.role
 
@@ -94,7 +96,7 @@ class Membership:
         return JoinQuorumResponse()
 
     async def join(self, peer: Peer, request: JoinRequest) -> JoinResponse:
-        """Admit a node that asked another manager."""
+        """Admit a node whose join request another manager forwarded."""
         self._lead()
         require_manager(self._seat.store.view, peer)
         require_valid(self._seat.store.view, peer.certificate)

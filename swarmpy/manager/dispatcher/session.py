@@ -1,8 +1,8 @@
-"""What one connected agent was told, and what it is still to be told.
+"""The state of one agent's session: what was sent, and what is still to be sent.
 
-Nothing is queued for an agent but requests: a diff is made when the stream has room, from
-what the agent was told last to what holds now. So an agent that lags costs no memory; when
-its diff would be longer than everything it must hold, it gets that instead.
+Only requests are queued. A diff from the last sent state to the current one is computed when the
+stream is writable, so a slow agent uses no extra memory. If the diff would be longer than the full
+assignment set, the full set is sent instead.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.store.view import View
 
 REQUESTS_WAITING = 64
-"""Log and exec requests that may wait for one agent's stream to have room."""
+"""Log and exec requests that may be queued for one agent."""
 DIFF_ENTRIES = 32
-"""A diff of up to so many entries goes as a diff, however little the agent holds."""
+"""A diff of up to this many entries is sent as a diff, even if the full set is shorter."""
 
 
 class Session:
-    """One agent's stream, as the manager keeps it."""
+    """The manager's side of one agent's stream."""
 
     def __init__(self, node_id: str, role: NodeRole.ValueType) -> None:
         self.node_id = node_id
@@ -66,50 +66,50 @@ class Session:
         self._requests: deque[ManagerMessage] = deque()
         self._refresh = True
         self._awaited = True
-        """Somebody waits for the agent's routes to follow what it is told next."""
+        """Whether the agent must acknowledge when its routes reflect the next update."""
         self._left: list[str] = []
-        """Tasks of the node to be told of."""
+        """Drained tasks that the agent has not been notified of."""
         self._changed: dict[str, None] = {}
-        """Tasks of the node to look at, where nothing else has changed."""
+        """Changed tasks of the node, for the incremental path when nothing else has changed."""
         self._wake = asyncio.Event()
 
     def refresh(self, *, awaited: bool = False) -> None:
-        """Look, when the stream has room, whether the agent must be told something.
+        """Schedule a full recomputation of the agent's state for when the stream is writable.
 
-        It says when its routes follow that, if they are awaited.
+        With `awaited`, the agent acknowledges when its routes reflect the update.
         """
         self._refresh = True
         self._awaited |= awaited
         self._wake.set()
 
     def changed(self, task_id: str) -> None:
-        """Look, when the stream has room, whether the agent must be told of one of its tasks."""
+        """Schedule an update of one task for when the stream is writable."""
         self._changed[task_id] = None
         self._wake.set()
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
-        """Say whether the agent may know one of these (table, id)."""
+        """Return whether the agent may hold one of these (table, id) keys."""
         return self._told is None or not self._told.keys().isdisjoint(keys)
 
     def has_left(self, task_id: str) -> None:
-        """Tell the agent that a task of its node, which is to stop, gets no new requests."""
+        """Notify the agent that one of its stopping tasks no longer receives new requests."""
         self._left.append(task_id)
         self._wake.set()
 
     def acknowledge(self, sequence: int) -> None:
-        """Tell the agent that its reports up to this one are stored."""
+        """Notify the agent that its reports up to this sequence number are stored."""
         self._acknowledged = max(self._acknowledged, sequence)
         self._wake.set()
 
     def ask(self, request: ManagerMessage) -> None:
-        """Send a log or exec request.
+        """Queue a request, such as for logs or exec.
 
         Raises:
-            Unavailable: too many wait already.
+            Unavailable: the queue is full.
         """
         if len(self._requests) >= REQUESTS_WAITING:
             raise Unavailable(
-                f"node {self.node_id} does not keep up: {REQUESTS_WAITING} requests wait for it",
+                f"node {self.node_id} is overloaded: {REQUESTS_WAITING} requests are queued for it",
                 remedy="try again when fewer logs are followed",
             )
         self._requests.append(request)
@@ -122,9 +122,9 @@ class Session:
         managers: Callable[[], list[str]],
         send: Send,
     ) -> None:
-        """Write what is to be told, for as long as the stream lives.
+        """Send pending messages for as long as the stream is open.
 
-        `view` and `balancers` are live: each message is made from what they hold just then.
+        `view` and `balancers` are live: each message is built from their state at that moment.
         """
         while True:
             for message in self.due(view, balancers, managers):
@@ -135,7 +135,7 @@ class Session:
     def due(
         self, view: View, balancers: Balancers, managers: Callable[[], list[str]]
     ) -> Iterator[ManagerMessage]:
-        """Yield what the agent must be told; each message counts as told when it is taken."""
+        """Yield the pending messages. Each counts as sent once it is yielded."""
         if self._changed and not self._refresh:
             yield from self._additions(view, balancers)
         if self._refresh:
@@ -175,9 +175,7 @@ class Session:
             yield ManagerMessage(diff=diff)
 
     def _additions(self, view: View, balancers: Balancers) -> Iterator[ManagerMessage]:
-        """Tell of tasks that came or are wanted otherwise; of any other change tell by looking
-        at everything.
-        """
+        """Yield a diff for new or changed tasks. Any other change triggers a full recomputation."""
         tasks = [view.tasks.find(task_id) for task_id in self._changed]
         if self._told is None or not only_adds(self.node_id, tasks):
             self._refresh = True
@@ -195,7 +193,7 @@ class Session:
             yield ManagerMessage(managers=managers)
 
     def _gossip(self, view: View) -> Iterator[ManagerMessage]:
-        """Tell what is new, but for addresses: gossip itself knows those."""
+        """Yield changed gossip settings. Address changes are not sent: gossip spreads them."""
         access = access_of(view)
         if access is None or access == self._told_gossip:
             return
@@ -218,9 +216,9 @@ class Session:
 
 
 def role_due(node: Node) -> NodeRole.ValueType:
-    """Return the role that a node's certificate shall have now.
+    """Return the role that a node's certificate should have now.
 
-    A manager that is to be a worker stays one until it has left the quorum.
+    A demoted manager keeps the manager role until it has left the quorum.
     """
     leaves = node.spec.role == NODE_ROLE_WORKER and node.HasField("manager")
     return NODE_ROLE_MANAGER if leaves else node.spec.role

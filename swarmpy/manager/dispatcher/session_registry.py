@@ -1,4 +1,4 @@
-"""Every session that is open, and who wakes them: the store's commits."""
+"""Tracks the open agent sessions, and wakes those that store commits affect."""
 
 from __future__ import annotations
 
@@ -24,25 +24,26 @@ TABLES = (
     "volumes", "routes", "network_policies", "stacks", "certificates",
 )  # fmt: skip
 FOR_ALL = frozenset({"secrets", "networks", "clusters", "routes", "certificates"})
-"""Tables that change seldom: every session looks when they do. Routers show certificates in secrets
-that no task of theirs refers to.
+"""Tables that rarely change, and whose changes wake every session. Secrets are included because
+routers serve certificates from secrets that none of their tasks references.
 """
 QUIET = 0.05
-"""Of the time there is: with nothing written for so long, a burst is over. More tells agents later
-after the last commit; less tells many of them again and again while reports trickle in.
+"""A burst of commits ends after this fraction of the batching window passes without a write.
+Higher: agents are updated later after the last commit. Lower: many agents are updated repeatedly
+while status reports trickle in.
 """
 
 
 class Roster:
-    """At most one session per node."""
+    """Holds at most one session per node."""
 
     def __init__(self, seat: Seat) -> None:
         self._seat = seat
         self._sessions: dict[str, Session] = {}
         self.balancers = Balancers()
         self._leaving = Leaving()
-        # The first session's first set must have the routes in it: without them a node would
-        # close every published port until the next diff.
+        # The first assignment set must include the routes. Without them, a node would close every
+        # published port until the next diff.
         self.balancers.follow(seat.store.view, [Commit(seat.store.index, resync=True)])
 
     def __contains__(self, node_id: str) -> bool:
@@ -50,7 +51,7 @@ class Roster:
 
     @contextmanager
     def opened(self, peer: Peer) -> Iterator[Session]:
-        """Count a session in for the length of a block; an older one of its node is ended."""
+        """Register a session for the duration of the block, aborting the node's previous one."""
         session = Session(peer.node_id, peer.role)
         older = self._sessions.get(peer.node_id)
         if older is not None:
@@ -63,24 +64,24 @@ class Roster:
                 del self._sessions[peer.node_id]
 
     def ask(self, node_id: str, request: ManagerMessage) -> None:
-        """Send a log or exec request to a node's agent.
+        """Send a request, such as for logs or exec, to a node's agent.
 
         Raises:
-            Unavailable: its agent holds no session, or does not keep up.
+            Unavailable: the agent is not connected, or its request queue is full.
         """
         session = self._sessions.get(node_id)
         if session is None:
             raise Unavailable(
                 f"node {node_id} is not connected",
-                remedy="see swarmpy node ls; it comes back when its daemon runs",
+                remedy="see swarmpy node ls; the node reconnects once its daemon is running",
             )
         session.ask(request)
 
     async def run(self) -> None:
-        """Follow the store until cancelled; commits close together are looked at together.
+        """Watch the store until cancelled, and process commits in batches.
 
-        The more sessions that wakes, the longer, while more come: then each is told of several
-        tasks at once.
+        While commits keep arriving, the batching window grows with the number of sessions woken, so
+        that each agent gets several tasks in one diff.
         """
         woken = 0
         with self._seat.store.watching(TABLES) as watch:
@@ -89,7 +90,7 @@ class Roster:
                 woken = self.follow(await self._burst(watch, woken))
 
     async def _burst(self, watch: Watch, woken: int) -> list[Commit]:
-        """Return commits when no more come, or when it is time; the last ones woke so many."""
+        """Collect commits until they stop or the window ends. `woken` is from the last batch."""
         clock, settings = self._seat.clock, self._seat.settings
         each_s = settings.diff_delay_per_session_s
         began_s, quiet_s, commits = clock.monotonic(), 0.0, watch.take()
@@ -104,7 +105,7 @@ class Roster:
                 return commits
 
     def follow(self, commits: Iterable[Commit]) -> int:
-        """Wake the sessions that these commits may concern; return how many."""
+        """Wake the sessions that these commits may affect, and return their number."""
         commits = list(commits)
         if any(commit.resync or "nodes" in commit.by_table for commit in commits):
             self._end_removed()
@@ -141,7 +142,7 @@ class Roster:
         return len(woken | routers)
 
     def routes_follow(self, node_id: str, index: int) -> None:
-        """Take in that a node's routes are as new as the store was at an index."""
+        """Record the store index that a node's routes have reached."""
         self._leaving.follows(node_id, index)
         self._tell_left()
 
@@ -151,7 +152,7 @@ class Roster:
                 session.has_left(task.id)
 
     def _out_of_touch(self) -> set[str]:
-        """Return the nodes that may route as they were told by another manager."""
+        """Return ready nodes without a session, which may still use another leader's routes."""
         return {
             node.id
             for node in self._seat.store.view.nodes
@@ -178,22 +179,22 @@ def _concerns_all(commit: Commit) -> bool:
 
 
 def _are_awaited(view: View, families: Collection[str]) -> bool:
-    """Say whether tasks may have done without one of these configs: services name it, and it has
-    only its first version.
+    """Return whether tasks may have started without one of these configs: a service references it,
+    and it has only its first version.
     """
     named = [*view.services.among("file", families), *view.revisions.among("file", families)]
     return any(len(view.configs.by("family", name)) == 1 for name in named)
 
 
 def _nodes_of(change: RowChange) -> set[str]:
-    """Return the ids of the nodes that a change is about, or is of a volume of."""
+    """Return the ids of the nodes that a node or volume change affects."""
     if change.table == "nodes":
         return {change.id}
     return {node_id for row in filter(None, (change.old, change.new)) for node_id in row.node_ids}
 
 
 def _manages_otherwise(old: Node | None, new: Node | None) -> bool:
-    """Say whether agents find another list of managers from now on."""
+    """Return whether a node change alters the list of managers that agents receive."""
     managers = [
         node.manager if node is not None and node.HasField("manager") else None
         for node in (old, new)

@@ -1,6 +1,6 @@
-"""Stores what agents report of their tasks: the newest per task, many in one commit.
+"""Stores the task statuses that agents report, batching the newest per task into one commit.
 
-session a ──┐                        every 50 ms at most
+session a ──┐                        at most every 50 ms
 session b ──┼──> newest per task ──> one transaction ──> acknowledged
 session c ──┘
 """
@@ -29,12 +29,12 @@ from swarmpy.store.transaction import Editor
 log = structlog.get_logger()
 
 STATUSES_PER_TRANSACTION = 500
-"""Bounds one log entry."""
+"""Limits the size of one Raft log entry."""
 STATUS_MAX_BYTES = 64 << 10
 
 
 class Statuses:
-    """Takes reports from all sessions and commits them. Holds one status per task at most."""
+    """Collects reports from all sessions and commits them. Buffers at most one status per task."""
 
     def __init__(self, seat: Seat) -> None:
         self._seat = seat
@@ -43,8 +43,10 @@ class Statuses:
         self._wake = asyncio.Event()
 
     def report(self, session: Session, reports: Iterable[TaskReport]) -> None:
-        """Take one batch of a session's node. It is acknowledged once it is stored, or of no
-        use: about a task that is gone, is another node's, or is further on already.
+        """Accept a batch of reports from a session.
+
+        A report is acknowledged once it is stored or discarded. It is discarded if its task was
+        deleted, belongs to another node, or already has a later state.
         """
         for report in reports:
             if self._is_its_own(session, report):
@@ -56,7 +58,7 @@ class Statuses:
             self._wake.set()
 
     async def run(self) -> None:
-        """Commit what waits, until cancelled."""
+        """Commit buffered statuses until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -64,7 +66,7 @@ class Statuses:
             await self._seat.clock.sleep(self._seat.settings.status_delay_s)
 
     async def _store(self) -> None:
-        """Commit everything that waits now; what could not be committed goes on waiting."""
+        """Commit the buffered statuses. On failure they stay buffered for the next attempt."""
         waiting, unacknowledged = dict(self._newest), dict(self._unacknowledged)
         try:
             rest = deque(waiting.items())
@@ -90,25 +92,25 @@ class Statuses:
                 del self._unacknowledged[session]
 
     def _is_its_own(self, session: Session, report: TaskReport) -> bool:
-        """A task never moves, so who may report on it is known before its turn comes."""
+        """Validate a report before buffering it. This is safe because tasks never change nodes."""
         task = self._seat.store.view.tasks.find(report.task_id)
         if task is None:
             return False
         state = report.status.state
         if task.node_id != session.node_id:
-            log.warning("report_refused", task=task.id, node=session.node_id, why="not its task")
+            log.warning("report_refused", task=task.id, node=session.node_id, reason="wrong node")
             return False
         if not TASK_STATE_ACCEPTED <= state <= TASK_STATE_REJECTED:
             log.warning("report_refused", task=task.id, node=session.node_id, state=state)
             return False
         if report.status.ByteSize() > STATUS_MAX_BYTES:
-            log.warning("report_refused", task=task.id, node=session.node_id, why="too long")
+            log.warning("report_refused", task=task.id, node=session.node_id, reason="too large")
             return False
         return True
 
 
 def write_status(seat: Seat, tx: Editor, task_id: str, status: TaskStatus) -> None:
-    """Write a status if its task may have it after what is stored, and tell of what is new."""
+    """Write a status if the state transition is valid, and record the resulting events."""
     task = tx.view.tasks.find(task_id)
     if task is not None and may_become(task.status.state, status.state):
         with tx.tasks.edit(task_id) as edited:

@@ -1,4 +1,4 @@
-"""Answers the streams that agents open because they were asked to: log lines and commands."""
+"""Handles the streams that agents open in response to log and exec requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Refuses the session of a node that has no protocol version in common with the swarm."""
+"""Rejects the session of a node that has no protocol version in common with the swarm."""
 
 from __future__ import annotations
 

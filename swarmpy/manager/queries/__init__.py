@@ -1,0 +1,1 @@
+"""Store queries and updates that API handlers, controllers and the dispatcher share."""

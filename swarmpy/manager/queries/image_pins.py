@@ -1,4 +1,4 @@
-"""Pins what the tags of a service's images mean, by what the first node says that has them."""
+"""Pins a service's image tags to the digests that the first node reports for them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from swarmpy.store.view import View
 
 
 def pin(tx: Editor, task: Task) -> None:
-    """Pin what a task, a row that this transaction writes, says of its images; whoever follows it
-    in its slot then runs the same.
+    """Pin the image digests that a task reports, so that its replacements run the same images.
+
+    `task` must be an object that this transaction writes.
     """
     service = tx.services.find(task.service_id)
     if service is None or task.status.image_digests.keys() <= task.image_digests.keys():

@@ -1,4 +1,4 @@
-"""What is wrong with a route, by all that the managers know: its services, and its certificate."""
+"""Finds problems with a route's backends and certificate."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from swarmpy.store.view import View
 
 
 def troubles_of(view: View, route: Route, now_s: float) -> list[str]:
-    """Return a sentence for each thing that is wrong with a route now."""
+    """Return one message for each current problem of a route."""
 
     def ports(name: str) -> Collection[int | str] | None:
         found: list[Service | LoadBalancer] = [
@@ -31,14 +31,19 @@ def troubles_of(view: View, route: Route, now_s: float) -> list[str]:
 
 
 def refuse_bad_certificates(view: View, spec: StackSpec, now_s: float) -> None:
-    """Raise InvalidInput, one line per fault. A secret that is not there yet may come later."""
+    """Raise InvalidInput, with one line per invalid TLS secret. Missing secrets are allowed."""
     faults = Faults()
     coming = {secret.name: secret for secret in spec.secrets}
     for route in spec.routes:
         secret = coming.get(route.tls.secret) or _stored(view, route.tls.secret)
         if secret is not None and (trouble := _of_secret(route, secret, now_s)) is not None:
             what, remedy = trouble
-            faults.add(f"routes[{route.name}].tls.secret", what, "one for its hosts", remedy)
+            faults.add(
+                f"routes[{route.name}].tls.secret",
+                what,
+                "a certificate for the route's hosts",
+                remedy,
+            )
     faults.raise_any()
 
 
@@ -48,13 +53,13 @@ def _of_certificate(view: View, route: RouteSpec, now_s: float) -> Iterator[str]
         secret = _stored(view, name)
         trouble = None if secret is None else _of_secret(route, secret, now_s)
         if secret is None:
-            yield f"has no certificate: there is no secret {name}"
+            yield f"has no certificate: secret {name} does not exist"
         elif trouble is not None:
             yield f"has no certificate: {trouble[0]}"
     for host in dict.fromkeys(host.lower() for match in route.matches for host in match.hosts):
         for row in view.certificates.by("host", host):
             if row.error:
-                yield f"has no new certificate for {host}: {row.error}"
+                yield f"could not get a certificate for {host}: {row.error}"
 
 
 def _stored(view: View, name: str) -> SecretSpec | None:
@@ -63,15 +68,21 @@ def _stored(view: View, name: str) -> SecretSpec | None:
 
 
 def _of_secret(route: RouteSpec, secret: SecretSpec, now_s: float) -> tuple[str, str] | None:
-    """Return what is wrong with the certificate in a secret, and what to do."""
+    """Return the problem with a secret's certificate and its remedy, or None."""
     if not {CHAIN_KEY, KEY_KEY} <= secret.entries.keys():
-        return f"{secret.name} has no keys {CHAIN_KEY} and {KEY_KEY}", "give the secret both"
+        return (
+            f"{secret.name} lacks the key {CHAIN_KEY} or {KEY_KEY}",
+            "add both keys to the secret",
+        )
     try:
         found = read_host_certificate(secret.entries[CHAIN_KEY], secret.entries[KEY_KEY], now_s)
     except InvalidInput as error:
         return f"{secret.name}: {error.message}", error.remedy
     for host in sorted({host for match in route.matches for host in match.hosts}):
         if not found.covers(host):
-            names = ", ".join(found.names) or "nobody"
-            return f"{secret.name} has a certificate for {names}, not for {host}", "bring another"
+            names = ", ".join(found.names) or "no host"
+            return (
+                f"{secret.name} has a certificate for {names}, not for {host}",
+                "use another certificate",
+            )
     return None

@@ -1,7 +1,4 @@
-"""Finds the tasks that a load balancer selects.
-
-What placement has to know besides nodes and tasks, as the store has it.
-"""
+"""Reads cluster settings, the scheduling context and load balancer backends from the store."""
 
 from __future__ import annotations
 
@@ -14,19 +11,20 @@ from swarmpy.store.view import View
 
 
 def around(view: View) -> Around:
-    """Return the services, and the strategy of those that do not say."""
+    """Return the scheduler's context: the default placement strategy and all services."""
     return Around(settings(view).strategy, view.services.by_id())
 
 
 def settings(view: View) -> ClusterSpec:
-    """Return the swarm's settings; before it was made, the defaults."""
+    """Return the cluster settings, or an empty spec before bootstrap."""
     cluster: Cluster | None = next(iter(view.clusters), None)
     return ClusterSpec() if cluster is None else cluster.spec
 
 
 def selected(view: View, row: LoadBalancer) -> list[Task]:
-    """Return all with its labels, in whatever state: of its own stack, or, if it belongs to none,
-    of the whole swarm.
+    """Return the tasks, in any state, that match a load balancer's selector.
+
+    A stack's load balancer selects only in that stack; a cluster-wide one selects everywhere.
     """
     return [
         task

@@ -1,4 +1,4 @@
-"""Remembers what a service was asked to be, so that it can return to any of it."""
+"""Records the revision history of services, for rollbacks."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ from swarmpy.pb.objects_pb2 import Revision, Service
 from swarmpy.store.transaction import Editor
 
 REVISIONS_KEPT = 10
-"""Past ones, beside the present one, unless the spec says another number.
+"""Past revisions to keep in addition to the current one, unless the spec sets another number.
 
-More make returning further possible, and cost a spec's size each, on every manager.
+Each one stores a copy of the spec on every manager.
 """
 
 
 def turn_back(tx: Editor, service: Service, number: int, reason: str, ids: IdSource) -> None:
-    """Make `service`, a row that this transaction writes, what it was at a revision, in the size
-    that it has now.
+    """Restore a revision's spec, keeping the current replica count.
+
+    `service` must be an object that this transaction writes.
     """
     rows = tx.view.revisions.by("service_id", service.id)
     spec = next(row.spec for row in rows if row.number == number)
@@ -35,7 +36,10 @@ def turn_back(tx: Editor, service: Service, number: int, reason: str, ids: IdSou
 
 
 def record(tx: Editor, service: Service, reason: str, ids: IdSource) -> None:
-    """Add what `service`, a row that this transaction writes, is now; forget what is too old."""
+    """Record the service's current spec as a new revision, and delete old revisions.
+
+    `service` must be an object that this transaction writes.
+    """
     service.revision += 1
     tx.revisions.create(
         Revision(

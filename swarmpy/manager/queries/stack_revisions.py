@@ -1,4 +1,4 @@
-"""Remembers what a stack was deployed as, so that it can return to any of it."""
+"""Records the deployment history of stacks, for rollbacks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from swarmpy.store.view import View
 
 
 def revisions_of(view: View, stack_id: str) -> list[StackRevision]:
-    """Return what is remembered of a stack, the oldest first."""
+    """Return a stack's revisions, oldest first."""
     rows = view.stack_revisions.by("stack_id", stack_id)
     return sorted(rows, key=lambda row: row.number)
 
@@ -115,7 +115,7 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
 
 
 def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -> bool:
-    """Return whether a deployment is no new revision. Another attempt at a bad revision is one."""
+    """Return whether a deployment repeats the last revision. Retrying a failed one does not."""
     if not has_same_manifest(revision, last):
         return False
     is_bad = last.outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
@@ -125,10 +125,10 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
 
 
 def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:
-    """Return what a stack was deployed as, and the digests that its images had.
+    """Return the spec and the image digests of a stack revision.
 
     Raises:
-        NotFound: it is not remembered, or not whole.
+        NotFound: the revision, or a config or secret that it needs, no longer exists.
     """
     for row in revisions_of(view, view.stacks.resolve(stack).id):
         if row.number == number:
@@ -139,13 +139,13 @@ def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, s
 
 
 def remembered(view: View, stack_id: str) -> frozenset[str]:
-    """Return the ids of the configs and secrets that a stack may return to."""
+    """Return the ids of the configs and secrets that a stack's revisions reference."""
     rows = view.stack_revisions.by("stack_id", stack_id)
     return frozenset(file for row in rows for file in (*row.config_ids, *row.secret_ids))
 
 
 def index(view: View, stack_id: str) -> int:
-    """Return the number that names what a stack is now; that of one that is not there is 1."""
+    """Return an index that identifies a stack's current state, or 1 if it does not exist."""
     if view.stacks.find(stack_id) is None:
         return 1
     services = [row for row in view.services.by("stack_id", stack_id) if not row.cron_job_id]
