@@ -1,4 +1,4 @@
-"""A leader with two workers in its store, its duties running, and a clock moved by hand."""
+"""Fixture: a running leader with two workers in its store and a manually advanced clock."""
 
 from __future__ import annotations
 

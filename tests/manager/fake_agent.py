@@ -1,4 +1,4 @@
-"""An agent's end of its session, without gRPC: it says what a test says and keeps what it hears."""
+"""A fake agent without gRPC: it sends what a test specifies and records what it receives."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.manager.stopped_clock import StoppedClock, settle
 
 
 class FakeAgent:
-    """What one agent said and heard."""
+    """The agent's side of one session."""
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
@@ -62,7 +62,7 @@ class FakeAgent:
         return next(getattr(m, kind) for m in reversed(self.heard) if m.HasField(kind))  # type: ignore[arg-type]
 
     async def attend(self, agents: Agents, lead: Lead) -> None:
-        """Hold the session until it ends; keep the error that ended it."""
+        """Run the session until it ends, and record the error that ended it."""
         try:
             async with lead.held():
                 await agents.session(self.peer, self._messages(), self._hear)
@@ -83,7 +83,7 @@ class FakeAgent:
 
 
 class Swarm:
-    """A leader with its duties running, and agents that tests connect to it."""
+    """A leader with its background tasks running, to which tests connect fake agents."""
 
     def __init__(self, seat: Seat, lead: Lead | None = None) -> None:
         assert isinstance(seat.clock, StoppedClock)
@@ -103,7 +103,7 @@ class Swarm:
         return agent
 
     def run(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run something beside the test, until its end."""
+        """Run a coroutine in the background until the test ends."""
         self._tasks.append(asyncio.create_task(work))
         return self._tasks[-1]
 

@@ -1,4 +1,4 @@
-"""Managers that agree at once: one log in memory, whoever the test says leads."""
+"""Fake consensus: one in-memory log that commits immediately, and a leader that the test picks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarmpy.interfaces import Leadership, StateMachine
 
 
 class FakeQuorum:
-    """What its members share."""
+    """The state that all members share."""
 
     def __init__(self) -> None:
         self.leader_id: str | None = None
@@ -22,13 +22,13 @@ class FakeQuorum:
         self.changed = asyncio.Event()
         self.transfers: list[str] = []
         self.failing = False
-        """Proposals end in doubt."""
+        """Whether proposals fail with OutcomeUnknown."""
         self.proposing: asyncio.Event | None = None
-        """Set, it holds proposals back until it is set."""
+        """If not None, proposals block until this event is set."""
         self.proposals = 0
 
     def member(self, node_id: str, machine: StateMachine) -> FakeConsensus:
-        """Add a member that has everything so far."""
+        """Add a member and replay the log to it."""
         for index, entry in enumerate(self.entries, start=1):
             machine.apply(index, entry)
         self.machines[node_id] = machine
@@ -43,7 +43,7 @@ class FakeQuorum:
 
 
 class FakeConsensus:
-    """Implements `seams.Consensus`."""
+    """Implements `Consensus`."""
 
     def __init__(self, quorum: FakeQuorum, node_id: str) -> None:
         self._quorum = quorum
@@ -73,7 +73,7 @@ class FakeConsensus:
         if self._quorum.proposing is not None:
             await self._quorum.proposing.wait()
         if self._quorum.failing or self._quorum.leader_id != self.node_id:
-            raise OutcomeUnknown("the leader lost its lead")
+            raise OutcomeUnknown("leadership was lost")
         self._quorum.entries.append(entry)
         index = len(self._quorum.entries)
         for machine in self._quorum.machines.values():

@@ -1,4 +1,4 @@
-"""A clock that tests move by hand: whoever sleeps on it wakes in order, and nobody else waits."""
+"""A clock that tests advance manually. Sleepers wake in order, without any real waiting."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ import heapq
 from itertools import count
 
 EPOCH_S = 1_750_000_000.0
-"""What it shows at first: a fixed day."""
+"""The fixed start time."""
 
 
 async def settle(turns: int = 60) -> None:
-    """Let everything that can go on without time go on."""
+    """Run every task that can make progress without time passing."""
     for _ in range(turns):
         await asyncio.sleep(0)
 
 
 class HandClock:
-    """Implements `seams.Clock`."""
+    """Implements `Clock`."""
 
     def __init__(self, start_s: float = EPOCH_S) -> None:
         self._now_s = start_s
@@ -43,7 +43,7 @@ class HandClock:
         await woken
 
     async def advance(self, seconds: float) -> None:
-        """Go on by so much; each sleeper wakes at its own time, and acts then."""
+        """Advance the clock, running each sleeper at its own wake-up time."""
         end_s = self._now_s + seconds
         await settle()
         while self._sleepers and self._sleepers[0][0] <= end_s:
@@ -54,7 +54,7 @@ class HandClock:
         await settle()
 
     async def oversleep(self, seconds: float) -> None:
-        """Go on at once, as for a process that was stopped: all sleepers wake at the end."""
+        """Jump ahead, as if the process was suspended: all due sleepers wake at the end."""
         self._now_s += seconds
         self._wake()
         await settle()

@@ -1,4 +1,4 @@
-"""A manager without Raft, network or time: what the tests here stand on."""
+"""Test helpers for a single manager without Raft, a network or real time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
 
 AUTHORITY = Authority.create("c1", EPOCH_S)
-"""Made once: it is the slowest thing here."""
+"""Created once, because it is the slowest part of the setup."""
 LEADER = "m1"
 GOSSIP_KEY = bytes(range(32))
 
@@ -59,7 +59,7 @@ async def leading_seat(
     quorum: FakeQuorum | None = None,
     settings: ManagerSettings | None = None,
 ) -> Seat:
-    """Return the seat of m1, which leads a swarm of itself."""
+    """Return the context of m1, the leader of a one-node swarm."""
     clock = clock or StoppedClock()
     quorum = quorum or FakeQuorum()
     store = new_store(clock)
@@ -82,7 +82,7 @@ async def leading_seat(
 
 
 async def put(store: Store, **rows: Iterable[Any]) -> None:
-    """Store rows as they are: `put(store, nodes=[...], tasks=[...])`."""
+    """Store objects without validation: `put(store, nodes=[...], tasks=[...])`."""
     async with store.update() as tx:
         for table, some in rows.items():
             for row in some:
@@ -90,7 +90,7 @@ async def put(store: Store, **rows: Iterable[Any]) -> None:
 
 
 class Sent:
-    """What a handler sent, in place of a stream."""
+    """A `send` function that records the messages of a handler."""
 
     def __init__(self) -> None:
         self.messages: list[Any] = []
@@ -102,6 +102,6 @@ class Sent:
 
 
 def nodes_of(seat: Seat) -> Nodes:
-    """Return the nodes' part of the API, of a manager that leads."""
+    """Return the node API handlers of a leader."""
     lead = Lead(seat, loops=())
     return Nodes(seat, lambda: lead)

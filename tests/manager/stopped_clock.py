@@ -1,4 +1,4 @@
-"""A clock that stands still until a test lets time pass; sleepers wake one after the other."""
+"""A clock that stands still until a test advances it. Sleepers wake one at a time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ async def settle(rounds: int = 50) -> None:
 
 
 class StoppedClock:
-    """Implements `seams.Clock`."""
+    """Implements `Clock`."""
 
     def __init__(self) -> None:
         self._elapsed_s = 0.0
@@ -35,7 +35,7 @@ class StoppedClock:
         await wake.wait()
 
     async def advance(self, seconds: float) -> None:
-        """Let time pass: whoever wakes meanwhile runs at the moment it asked for."""
+        """Advance the clock, running each sleeper at its own wake-up time."""
         await settle()
         end_s = self._elapsed_s + seconds
         while self._sleepers and self._sleepers[0][0] <= end_s + 1e-9:
@@ -46,7 +46,7 @@ class StoppedClock:
         self._elapsed_s = end_s
 
     async def oversleep(self, seconds: float) -> None:
-        """Let time pass while the whole process was stopped."""
+        """Jump ahead, as if the process was suspended."""
         await settle()
         self._elapsed_s += seconds
         await self.advance(0)

@@ -1,4 +1,4 @@
-"""An account does what its roles allow, whichever manager it asks. Over real gRPC."""
+"""RBAC over real gRPC: an account can do what its roles allow, on any manager."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ LIST_PODS = AccessQuestion(verb="list", resource="pods", namespace="shop")
 
 @pytest.fixture
 async def managers() -> AsyncIterator[Managers]:
-    """Give a shop and a blog with a service each; somebody may see the shop's pods, another may
-    change all that is in it.
+    """Stacks shop and blog with one service each. One account may view the shop's pods, and another
+    may edit the shop.
     """
     rule = AccessRule(verbs=["get", "list"], groups=[""], resources=["pods"])
     async with two_managers() as made:
@@ -64,7 +64,7 @@ async def managers() -> AsyncIterator[Managers]:
 
 
 async def seen(managers: Managers, at: str, who: str, *reads: AccessQuestion) -> set[str]:
-    """Return the ids of all rows that a watch of everything begins with."""
+    """Return the ids of all objects in the first batch of an unfiltered watch."""
     async with managers.channel(at, who) as channel:
         batches = control(channel).Watch(api.WatchRequest(reads=reads))
         with errors_from_the_wire():
@@ -74,7 +74,7 @@ async def seen(managers: Managers, at: str, who: str, *reads: AccessQuestion) ->
 
 
 @pytest.mark.parametrize("at", ["m1", "m2"], ids=["leader", "follower"])
-async def test_an_account_sees_the_rows_that_it_may_read_and_no_others(
+async def test_an_account_sees_only_the_objects_that_it_may_read(
     managers: Managers, at: str
 ) -> None:
     rows = await seen(managers, at, VIEWER, LIST_PODS)
@@ -82,7 +82,7 @@ async def test_an_account_sees_the_rows_that_it_may_read_and_no_others(
     assert rows.isdisjoint({"s2", "t2", "x", "viewer", "r", "shop_view"})
 
 
-async def test_a_rule_for_one_object_shows_that_one(managers: Managers) -> None:
+async def test_a_rule_for_one_name_exposes_only_that_object(managers: Managers) -> None:
     rule = AccessRule(verbs=["get"], groups=[""], resources=["secrets"], names=["key"])
     async with managers.stores["m1"].update() as tx:
         tx.secrets.create(Secret(id="y", stack_id="s2", spec=SecretSpec(name="blog_other")))
@@ -96,7 +96,7 @@ async def test_a_rule_for_one_object_shows_that_one(managers: Managers) -> None:
 
 
 @pytest.mark.parametrize("at", ["m1", "m2"], ids=["leader", "follower"])
-async def test_what_is_missing_is_named(managers: Managers, at: str) -> None:
+async def test_a_denial_names_the_missing_permission(managers: Managers, at: str) -> None:
     pods_of_blog = AccessQuestion(verb="list", resource="pods", namespace="blog")
     with pytest.raises(PermissionDenied) as error:
         await seen(managers, at, VIEWER, pods_of_blog)
@@ -133,10 +133,10 @@ OWN_ROLE = api.ApplyObjectsRequest(
         (DEPLOYER, "ApplyObjects", SPREAD, "who may do everything"),
         (DEPLOYER, "ApplyObjects", OWN_ROLE, "who may do everything"),
         (DEPLOYER, "CertifyAccount", api.CertifyAccountRequest(account="viewer"), "everything"),
-        ("account:gone", "CheckAccess", api.CheckAccessRequest(), "not there any more"),
+        ("account:gone", "CheckAccess", api.CheckAccessRequest(), "no longer exists"),
     ],
 )
-async def test_a_call_that_no_role_allows_does_nothing(
+async def test_a_denied_call_changes_nothing(
     managers: Managers, who: str, call: str, request_: Message, missing: str
 ) -> None:
     before = managers.stores["m1"].index
@@ -160,18 +160,18 @@ async def test_an_account_that_may_edit_a_namespace_deploys_there(managers: Mana
         ]
 
 
-async def test_a_watch_ends_with_its_account(managers: Managers) -> None:
+async def test_a_watch_ends_when_its_account_is_deleted(managers: Managers) -> None:
     async with managers.channel("m2", VIEWER) as channel:
         batches = control(channel).Watch(api.WatchRequest(tables=["tasks"], reads=[LIST_PODS]))
         assert (await batches.read()).resync
         async with managers.stores["m1"].update() as tx:
             tx.accounts.delete("viewer")
             tx.tasks.delete("t1")
-        with pytest.raises(PermissionDenied, match="not there any more"), errors_from_the_wire():
+        with pytest.raises(PermissionDenied, match="no longer exists"), errors_from_the_wire():
             await batches.read()
 
 
-async def test_an_account_asks_of_its_own_rights_alone(managers: Managers) -> None:
+async def test_an_account_can_check_only_its_own_permissions(managers: Managers) -> None:
     async with managers.channel("m1", VIEWER) as channel:
         request = api.CheckAccessRequest(account="shop_deployer", question=LIST_PODS)
         with pytest.raises(PermissionDenied, match="may not impersonate"), errors_from_the_wire():
@@ -180,7 +180,7 @@ async def test_an_account_asks_of_its_own_rights_alone(managers: Managers) -> No
     assert (answer.user, answer.allowed) == ("system:serviceaccount:shop:viewer", True)
 
 
-async def test_a_worker_cannot_speak_for_an_account(managers: Managers) -> None:
+async def test_a_worker_cannot_call_on_behalf_of_an_account(managers: Managers) -> None:
     async with managers.channel("m1", "worker:w1") as channel:
         claim = (("swarmpy-for-account", "deployer"),)
         with pytest.raises(PermissionDenied, match="worker"), errors_from_the_wire():

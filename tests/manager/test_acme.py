@@ -1,4 +1,4 @@
-"""Certificates by ACME: from a real server, and what is done when it refuses."""
+"""ACME certificates: issuance by a real server, renewal, and retries after failures."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ HOST = "shop.example"
 
 
 class FakeAccount:
-    """Signs with the test's authority, unless told to refuse."""
+    """Signs with the test CA, or fails with `refusal` if that is set."""
 
     def __init__(self, clock: StoppedClock) -> None:
         self.refusal = ""
@@ -52,7 +52,7 @@ class FakeAccount:
         return AUTHORITY.sign_host(order.host, ttl_s=90 * 86400, now_s=now_s, key_pem=self._key)[0]
 
 
-async def test_a_certificate_is_got_renewed_and_kept_when_the_next_one_is_refused() -> None:
+async def test_a_certificate_is_issued_renewed_and_kept_when_renewal_fails() -> None:
     clock = StoppedClock()
     seat = await leading_seat(clock)
     account = FakeAccount(clock)
@@ -72,7 +72,7 @@ async def test_a_certificate_is_got_renewed_and_kept_when_the_next_one_is_refuse
         return row
 
     first = await look()
-    assert challenges[0].hosts == [HOST], "every router was told what to show"
+    assert challenges[0].hosts == [HOST], "routers received the challenge"
     assert read_host_certificate(first.chain_pem, first.key_pem, clock.now()).covers(HOST)
     assert not first.HasField("challenge")
     assert await look() == first, "nothing is due"
@@ -83,14 +83,14 @@ async def test_a_certificate_is_got_renewed_and_kept_when_the_next_one_is_refuse
     assert (refused.chain_pem, refused.failures) == (first.chain_pem, 1)
     (route,) = seat.store.view.routes
     assert troubles_of(seat.store.view, route, clock.now()) == [
-        f"has no new certificate for {HOST}: too many certificates"
+        f"could not get a certificate for {HOST}: too many certificates"
     ]
     orders = account.orders
     await look()
-    assert account.orders == orders, "it is not asked again at once"
+    assert account.orders == orders, "the retry is delayed"
     await clock.advance(61)
     assert (await look()).failures == 2
-    assert account.by_http, "the other way is tried"
+    assert account.by_http, "the other challenge type is tried"
     account.refusal = ""
     await clock.advance(121)
     renewed = await look()
@@ -100,7 +100,7 @@ async def test_a_certificate_is_got_renewed_and_kept_when_the_next_one_is_refuse
 
 @pytest.mark.parametrize("by_http", [False, True], ids=["TLS-ALPN-01", "HTTP-01"])
 @pytest.mark.skipif(not is_installed(), reason="needs Debian's package pebble")
-def test_a_real_acme_server_signs_for_a_host_whose_router_answers_its_challenge(
+def test_a_real_acme_server_issues_a_certificate_when_the_router_serves_the_challenge(
     tmp_path: Path, by_http: bool
 ) -> None:
     key_pem = pem_of_key(ec.generate_private_key(ec.SECP256R1()))

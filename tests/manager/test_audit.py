@@ -104,7 +104,7 @@ async def test_an_error_that_quotes_the_request_is_not_recorded(swarm, tmp_path)
     assert not any("canary" in path.read_text() for path in tmp_path.rglob("*.jsonl"))
 
 
-async def test_histories_name_who_deployed(swarm):
+async def test_revision_histories_record_the_user(swarm):
     await swarm.ed.apply_objects(stack(services=[builders.service_spec("a_web")]))
     await swarm.admin.restart("a_web")
     assert [row.deployed_by for row in await swarm.admin.revisions("a_web")] == [ED, "system:admin"]
@@ -128,7 +128,7 @@ def fill(message, depth=0):
 
 
 @pytest.mark.parametrize("method", METHODS, ids=lambda method: method.name)
-def test_every_call_is_described_by_names_alone(method):
+def test_audit_entries_contain_only_names(method):
     request, entry = GetMessageClass(method.input_type)(), AuditEntry()
     fill(request)
     audit.describe(entry, method.name, request, lambda reference: reference)

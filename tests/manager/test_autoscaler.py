@@ -1,4 +1,4 @@
-"""A leader asks the nodes what autoscaled tasks use, and gives their services another size."""
+"""The leader samples the usage of autoscaled tasks and scales their services."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ EVERY_S = 15
 
 
 async def with_web(swarm: Swarm, *, replicas: int = 2) -> None:
-    """Store a service that aims at half a core of one each, and its tasks, on w1."""
+    """Store a service that targets 50% of one core per task, with its tasks on w1."""
     spec = builders.service_spec("web", replicas=replicas, task=builders.task_spec(cpus=1.0))
     spec.autoscale.CopyFrom(AutoscaleConfig(min_replicas=1, max_replicas=9, cpu_ratio=0.5))
     row = builders.service("s1", spec)
@@ -28,7 +28,7 @@ async def with_web(swarm: Swarm, *, replicas: int = 2) -> None:
 
 
 async def look(swarm: Swarm, agent: FakeAgent, *, cpu_seconds: float) -> None:
-    """Let the leader look once more; the agent says how much each task has used so far."""
+    """Trigger one sample, in which the agent reports this cumulative CPU time for each task."""
     await swarm.clock.advance(EVERY_S)
     await settle()
     asked = agent.last("usage")
@@ -44,12 +44,12 @@ def size(swarm: Swarm) -> int:
     return swarm.seat.store.view.services.get("s1").spec.replicated.replicas
 
 
-async def test_the_size_follows_what_was_used_between_two_looks(swarm: Swarm) -> None:
+async def test_replicas_follow_the_usage_between_two_samples(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await with_web(swarm)
     await look(swarm, agent, cpu_seconds=100.0)
     assert sorted(agent.last("usage").task_ids) == ["t1", "t2"]
-    assert size(swarm) == 2, "of a first sample nothing is known"
+    assert size(swarm) == 2, "one sample gives no rate"
     await look(swarm, agent, cpu_seconds=100.0 + EVERY_S)
     assert size(swarm) == 4
     (event,) = [one for one in swarm.seat.store.view.events if one.reason == "Scaled"]
@@ -58,7 +58,7 @@ async def test_the_size_follows_what_was_used_between_two_looks(swarm: Swarm) ->
     )
 
 
-async def test_a_node_that_says_nothing_changes_nothing(swarm: Swarm) -> None:
+async def test_an_unresponsive_node_causes_no_scaling(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await with_web(swarm)
     for _ in range(3):
@@ -67,7 +67,7 @@ async def test_a_node_that_says_nothing_changes_nothing(swarm: Swarm) -> None:
     assert size(swarm) == 2
 
 
-async def test_a_calm_takes_replicas_away_only_when_it_lasts(swarm: Swarm) -> None:
+async def test_scale_down_waits_for_the_stabilization_window(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await with_web(swarm, replicas=4)
     for _ in range(20):
@@ -78,7 +78,7 @@ async def test_a_calm_takes_replicas_away_only_when_it_lasts(swarm: Swarm) -> No
     assert size(swarm) == 1
 
 
-async def test_without_autoscaled_services_nobody_is_asked(swarm: Swarm) -> None:
+async def test_no_usage_is_requested_without_autoscaled_services(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(EVERY_S + 1)
     assert "usage" not in agent.kinds()

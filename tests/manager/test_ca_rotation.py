@@ -43,7 +43,7 @@ from tests.manager.test_rejoin import expired
 
 
 @pytest.fixture
-async def seat():
+async def ctx():
     made = await leading_seat()
     await put(made.store, nodes=[builders.node("w1")], accounts=[Account(id="ci")])
     async with made.store.update() as tx:
@@ -53,144 +53,144 @@ async def seat():
     return made
 
 
-async def rotate(seat, *, pause=False):
-    return await Clusters(seat).rotate_ca(api.RotateCaRequest(pause=pause))
+async def rotate(ctx, *, pause=False):
+    return await Clusters(ctx).rotate_ca(api.RotateCaRequest(pause=pause))
 
 
-async def next_phase(seat):
-    async with seat.store.update() as tx:
+async def next_phase(ctx):
+    async with ctx.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
             advance(cluster)
 
 
-async def report(seat, *node_ids):
-    state = required_state(seat.store.view.cluster.ca_rotation)
+async def report(ctx, *node_ids):
+    state = required_state(ctx.store.view.cluster.ca_rotation)
     for node_id in node_ids:
         peer = replace(worker(node_id), certificate=PeerCertificate(issuer=state.issuer))
-        await Membership(seat, lambda: None).report_ca(peer, ReportCaRequest(trusted=state.trusted))
+        await Membership(ctx, lambda: None).report_ca(peer, ReportCaRequest(trusted=state.trusted))
 
 
-async def phase_after_a_new_leader(seat):
-    running = asyncio.create_task(CaRotationDuty(seat).run())
-    await seat.clock.advance(30)
+async def phase_after_a_new_leader(ctx):
+    running = asyncio.create_task(CaRotationDuty(ctx).run())
+    await ctx.clock.advance(30)
     running.cancel()
     await asyncio.wait([running])
-    return seat.store.view.cluster.ca_rotation.phase
+    return ctx.store.view.cluster.ca_rotation.phase
 
 
-def identity_now(seat, node_id="m1", role=NODE_ROLE_MANAGER):
+def identity_now(ctx, node_id="m1", role=NODE_ROLE_MANAGER):
     key_pem, csr_pem = new_key_and_csr()
-    roots = trusted_roots(seat.store.view.cluster)
-    return NodeIdentity.read(sign(seat, csr_pem, node_id, role), key_pem, roots)
+    roots = trusted_roots(ctx.store.view.cluster)
+    return NodeIdentity.read(sign(ctx, csr_pem, node_id, role), key_pem, roots)
 
 
 @contextlib.asynccontextmanager
-async def join_address(seat, identity):
+async def join_address(ctx, identity):
     port = ClusterPort(lambda: identity)
-    server = JoinServer(seat, NoTransport())
+    server = JoinServer(ctx, NoTransport())
     port.register(JOIN_PROTOCOL, on_streams(server.handle), needs_certificate=False)
     async with listening(port) as address:
         yield address
 
 
-async def new_token(seat):
-    return (await Tokens(seat).create_token(api.CreateTokenRequest(role=NODE_ROLE_WORKER))).secret
+async def new_token(ctx):
+    return (await Tokens(ctx).create_token(api.CreateTokenRequest(role=NODE_ROLE_WORKER))).secret
 
 
-async def test_each_phase_waits_for_every_node_and_any_leader_continues(seat):
-    view, old = seat.store.view, identity_now(seat)
-    await new_token(seat)
-    shown = await rotate(seat)
+async def test_each_phase_waits_for_every_node_and_any_leader_continues(ctx):
+    view, old = ctx.store.view, identity_now(ctx)
+    await new_token(ctx)
+    shown = await rotate(ctx)
     assert not shown.ca_rotation.new_key_pem
-    assert (await rotate(seat)).ca_rotation == shown.ca_rotation
+    assert (await rotate(ctx)).ca_rotation == shown.ca_rotation
     for phase in (CA_ROTATION_PHASE_TRUST, CA_ROTATION_PHASE_ISSUE, CA_ROTATION_PHASE_RETIRE):
-        assert await phase_after_a_new_leader(seat) == phase
-        await report(seat, "m1")
-        assert await phase_after_a_new_leader(seat) == phase
+        assert await phase_after_a_new_leader(ctx) == phase
+        await report(ctx, "m1")
+        assert await phase_after_a_new_leader(ctx) == phase
         assert [node.id for node in pending_nodes(view.cluster.ca_rotation, view.nodes)] == ["w1"]
         assert len(view.join_tokens) == (phase == CA_ROTATION_PHASE_TRUST)
-        await report(seat, "w1")
-    assert not await phase_after_a_new_leader(seat)
+        await report(ctx, "w1")
+    assert not await phase_after_a_new_leader(ctx)
     assert trusted_roots(view.cluster) == shown.ca_rotation.new_certificate_pem
-    assert not (await Clusters(seat).get_cluster(api.GetClusterRequest())).HasField("ca_rotation")
+    assert not (await Clusters(ctx).get_cluster(api.GetClusterRequest())).HasField("ca_rotation")
     peer = peer_of_certificate(read_certificate(old.certificate_pem))
     renewal = RenewCertificateRequest(csr_pem=new_key_and_csr()[1])
     with pytest.raises(PermissionDenied, match="replaced"):
-        await Membership(seat, lambda: None).renew_certificate(peer, renewal)
+        await Membership(ctx, lambda: None).renew_certificate(peer, renewal)
 
 
-async def test_a_credential_issued_during_the_pause_outlasts_the_rotation(seat):
-    await rotate(seat, pause=True)
-    await report(seat, "m1", "w1")
-    assert await phase_after_a_new_leader(seat) == CA_ROTATION_PHASE_TRUST
+async def test_a_credential_issued_during_the_pause_outlasts_the_rotation(ctx):
+    await rotate(ctx, pause=True)
+    await report(ctx, "m1", "w1")
+    assert await phase_after_a_new_leader(ctx) == CA_ROTATION_PHASE_TRUST
     request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
-    answer = await Accounts(seat).certify_account(request)
+    answer = await Accounts(ctx).certify_account(request)
     assert answer.ca_certificate_pem.count(b"BEGIN") == 2
-    await rotate(seat)
-    assert await phase_after_a_new_leader(seat) == CA_ROTATION_PHASE_ISSUE
-    with pytest.raises(WrongState, match="cannot be paused"):
-        await rotate(seat, pause=True)
-    await next_phase(seat)
+    await rotate(ctx)
+    assert await phase_after_a_new_leader(ctx) == CA_ROTATION_PHASE_ISSUE
+    with pytest.raises(WrongState, match="can no longer be paused"):
+        await rotate(ctx, pause=True)
+    await next_phase(ctx)
     peer = peer_of_certificate(read_certificate(answer.certificate_pem))
-    require_valid(seat.store.view, peer.certificate)
+    require_valid(ctx.store.view, peer.certificate)
 
 
-async def test_older_nodes_prevent_a_rotation_and_cannot_join_during_one(seat):
-    await put(seat.store, nodes=[builders.node("old")])
+async def test_older_nodes_prevent_a_rotation_and_cannot_join_during_one(ctx):
+    await put(ctx.store, nodes=[builders.node("old")])
     with pytest.raises(WrongState, match=r"older version.*old"):
-        await rotate(seat)
-    assert not seat.store.view.cluster.HasField("ca_rotation")
-    async with seat.store.update() as tx:
+        await rotate(ctx)
+    assert not ctx.store.view.cluster.HasField("ca_rotation")
+    async with ctx.store.update() as tx:
         tx.nodes.delete("old")
-    await rotate(seat)
+    await rotate(ctx)
     with pytest.raises(WrongState, match="rotating its CA"):
-        await Enrollment(seat).admit(JoinRequest(now_ms=seat.now_ms))
+        await Enrollment(ctx).admit(JoinRequest(now_ms=ctx.now_ms))
 
 
 @pytest.mark.parametrize("steps", [0, 1])
 @pytest.mark.parametrize("manager_is_renewed", [False, True])
-async def test_an_expired_worker_recovers_during_a_rotation(seat, steps, manager_is_renewed):
-    await rotate(seat)
-    manager, node = identity_now(seat), expired()
+async def test_an_expired_worker_recovers_during_a_rotation(ctx, steps, manager_is_renewed):
+    await rotate(ctx)
+    manager, node = identity_now(ctx), expired()
     if steps:
         node = replace(node, ca_certificate_pem=manager.ca_certificate_pem)
-        await next_phase(seat)
-    async with join_address(seat, identity_now(seat) if manager_is_renewed else manager) as address:
-        renewed, _ = await rejoin(address, node, seat.now_ms)
-    cluster = seat.store.view.cluster
+        await next_phase(ctx)
+    async with join_address(ctx, identity_now(ctx) if manager_is_renewed else manager) as address:
+        renewed, _ = await rejoin(address, node, ctx.now_ms)
+    cluster = ctx.store.view.cluster
     assert issuer_of(renewed.certificate_pem) == required_state(cluster.ca_rotation).issuer
     assert renewed.ca_certificate_pem == trusted_roots(cluster)
 
 
-async def test_a_join_never_trusts_a_root_that_its_token_does_not_pin(seat):
-    await rotate(seat)
-    not_renewed, csr_pem = identity_now(seat), new_key_and_csr()[1]
-    await next_phase(seat)
-    token = await new_token(seat)
-    async with join_address(seat, not_renewed) as address:
+async def test_a_join_never_trusts_a_root_that_its_token_does_not_pin(ctx):
+    await rotate(ctx)
+    not_renewed, csr_pem = identity_now(ctx), new_key_and_csr()[1]
+    await next_phase(ctx)
+    token = await new_token(ctx)
+    async with join_address(ctx, not_renewed) as address:
         with pytest.raises(Unavailable, match="rotating its CA"):
-            await join(address, token, csr_pem, seat.now_ms)
-    async with join_address(seat, identity_now(seat)) as address:
-        response = await join(address, token, csr_pem, seat.now_ms)
-    assert response.ca_certificate_pem == trusted_roots(seat.store.view.cluster)
+            await join(address, token, csr_pem, ctx.now_ms)
+    async with join_address(ctx, identity_now(ctx)) as address:
+        response = await join(address, token, csr_pem, ctx.now_ms)
+    assert response.ca_certificate_pem == trusted_roots(ctx.store.view.cluster)
 
 
-async def test_a_manager_never_signs_itself_back_to_the_old_ca(seat):
-    await rotate(seat)
-    before = identity_now(seat)
-    await next_phase(seat)
-    after = sign_from_state(seat.store.view, before, seat.clock.now())
-    assert issuer_of(after.certificate_pem) == seat.store.view.cluster.ca_rotation.new_name
+async def test_a_manager_never_signs_itself_back_to_the_old_ca(ctx):
+    await rotate(ctx)
+    before = identity_now(ctx)
+    await next_phase(ctx)
+    after = sign_from_state(ctx.store.view, before, ctx.clock.now())
+    assert issuer_of(after.certificate_pem) == ctx.store.view.cluster.ca_rotation.new_name
     assert after.ca_certificate_pem == before.ca_certificate_pem
     with pytest.raises(WrongState, match="older than"):
-        sign_from_state((await leading_seat()).store.view, after, seat.clock.now())
+        sign_from_state((await leading_seat()).store.view, after, ctx.clock.now())
 
 
-async def test_ingress_certificates_follow_the_new_ca(seat):
+async def test_ingress_certificates_follow_the_new_ca(ctx):
     spec = {"name": "shop", "matches": [{"hosts": ["shop.example"]}], "tls": {"cluster": True}}
-    await put(seat.store, routes=[Route(id="r", spec=spec)])
-    rotation = (await rotate(seat)).ca_rotation
+    await put(ctx.store, routes=[Route(id="r", spec=spec)])
+    rotation = (await rotate(ctx)).ca_rotation
     for issuer in (rotation.old_name, rotation.new_name):
-        await HostCertificates(seat).look()
-        assert [issuer_of(row.chain_pem) for row in seat.store.view.certificates] == [issuer]
-        await next_phase(seat)
+        await HostCertificates(ctx).look()
+        assert [issuer_of(row.chain_pem) for row in ctx.store.view.certificates] == [issuer]
+        await next_phase(ctx)

@@ -1,4 +1,4 @@
-"""Single credentials of an account are recorded, listed and revoked."""
+"""An account's credentials are recorded, listed and revoked individually."""
 
 import pytest
 
@@ -20,15 +20,15 @@ from swarmpy.security.certificates import new_key_and_csr, read_certificate
 from tests.manager.one_manager import leading_seat, manager_peer, put
 
 
-async def set_protocols(seat, protocols):
-    async with seat.store.update() as tx:
+async def set_protocols(ctx, protocols):
+    async with ctx.store.update() as tx:
         with tx.nodes.edit("m1") as node:
             del node.description.protocols[:]
             node.description.protocols.extend(protocols)
 
 
 @pytest.fixture
-async def seat():
+async def ctx():
     made = await leading_seat()
     await put(made.store, accounts=[Account(id=name, spec={"name": name}) for name in ("ci", "qa")])
     await set_protocols(made, to_wire(SUPPORTED))
@@ -39,57 +39,57 @@ def peer_of(pem):
     return peer_of_certificate(read_certificate(pem))
 
 
-async def issue(seat):
+async def issue(ctx):
     request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
-    return peer_of((await Accounts(seat).certify_account(request)).certificate_pem).certificate
+    return peer_of((await Accounts(ctx).certify_account(request)).certificate_pem).certificate
 
 
-async def revoke(seat, **fields):
-    return await Accounts(seat).revoke_credential(api.RevokeCredentialRequest(**fields))
+async def revoke(ctx, **fields):
+    return await Accounts(ctx).revoke_credential(api.RevokeCredentialRequest(**fields))
 
 
-async def listed(seat):
-    answer = await Accounts(seat).list_credentials(api.ListCredentialsRequest())
+async def listed(ctx):
+    answer = await Accounts(ctx).list_credentials(api.ListCredentialsRequest())
     return {one.credential.id: bool(one.credential.revoked_at_ms) for one in answer.credentials}
 
 
-async def test_only_the_revoked_credential_is_refused_and_records_expire(seat):
-    first, second = await issue(seat), await issue(seat)
-    revoked = await revoke(seat, id=first.serial[:10].upper())
-    await seat.clock.advance(5)
-    assert await revoke(seat, id=first.serial) == revoked
-    assert await listed(seat) == {first.serial: True, second.serial: False}
-    require_valid(seat.store.view, second)
+async def test_only_the_revoked_credential_is_refused_and_records_expire(ctx):
+    first, second = await issue(ctx), await issue(ctx)
+    revoked = await revoke(ctx, id=first.serial[:10].upper())
+    await ctx.clock.advance(5)
+    assert await revoke(ctx, id=first.serial) == revoked
+    assert await listed(ctx) == {first.serial: True, second.serial: False}
+    require_valid(ctx.store.view, second)
     with pytest.raises(PermissionDenied, match="was revoked"):
-        require_valid(seat.store.view, first)
-    await seat.clock.advance(3601)
-    assert await listed(seat) == {}
-    third = await issue(seat)
-    assert [one.id for one in seat.store.view.accounts.get("ci").credentials] == [third.serial]
+        require_valid(ctx.store.view, first)
+    await ctx.clock.advance(3601)
+    assert await listed(ctx) == {}
+    third = await issue(ctx)
+    assert [one.id for one in ctx.store.view.accounts.get("ci").credentials] == [third.serial]
     with pytest.raises(PermissionDenied, match="has expired"):  # on a connection that stayed open
-        await while_valid(seat, first, None, None)
+        await while_valid(ctx, first, None, None)
 
 
 @pytest.mark.parametrize("by_file", [True, False])
-async def test_a_credential_without_a_record_works_until_it_is_revoked(seat, by_file):
-    pem = seat.authority().sign(
+async def test_a_credential_without_a_record_works_until_it_is_revoked(ctx, by_file):
+    pem = ctx.authority().sign(
         new_key_and_csr()[1],
         node_id="ci",
         role=NODE_ROLE_UNSPECIFIED,
         cluster_id="c1",
         ttl_s=60,
-        now_s=seat.clock.now(),
+        now_s=ctx.clock.now(),
     )
     shown = peer_of(pem).certificate
-    require_valid(seat.store.view, shown)
+    require_valid(ctx.store.view, shown)
     by_serial = {"id": "serial=" + shown.serial.lstrip("0").upper(), "account": "ci"}
-    await revoke(seat, **({"certificate_pem": pem} if by_file else by_serial))
+    await revoke(ctx, **({"certificate_pem": pem} if by_file else by_serial))
     with pytest.raises(PermissionDenied):
-        require_valid(seat.store.view, shown)
+        require_valid(ctx.store.view, shown)
 
 
-async def test_a_wrong_request_revokes_nothing(seat):
-    shown = await issue(seat)
+async def test_an_invalid_request_revokes_nothing(ctx):
+    shown = await issue(ctx)
     for fields, error in [
         ({}, InvalidInput),
         ({"id": "xyz"}, InvalidInput),
@@ -99,25 +99,25 @@ async def test_a_wrong_request_revokes_nothing(seat):
         ({"certificate_pem": b"nonsense"}, InvalidInput),
     ]:
         with pytest.raises(error):
-            await revoke(seat, **fields)
-    await set_protocols(seat, [])
+            await revoke(ctx, **fields)
+    await set_protocols(ctx, [])
     with pytest.raises(WrongState, match=r"older version.*m1"):
-        await revoke(seat, id=shown.serial)
-    assert await listed(seat) == {shown.serial: False}
+        await revoke(ctx, id=shown.serial)
+    assert await listed(ctx) == {shown.serial: False}
 
 
-async def test_an_older_follower_does_not_bypass_a_revocation(seat):
+async def test_an_older_follower_does_not_bypass_a_revocation(ctx):
     unknown = certificate_of(manager_peer("m2"), {}, "ci")
-    require_valid(seat.store.view, unknown)
-    await revoke(seat, id=(await issue(seat)).serial)
+    require_valid(ctx.store.view, unknown)
+    await revoke(ctx, id=(await issue(ctx)).serial)
     with pytest.raises(PermissionDenied, match="older version"):
-        require_valid(seat.store.view, unknown)
+        require_valid(ctx.store.view, unknown)
 
 
-async def test_only_managers_may_name_another_credential(seat):
+async def test_only_managers_may_name_another_credential(ctx):
     request = api.CertifyAccountRequest(account="ci", csr_pem=new_key_and_csr()[1])
-    peer = peer_of((await Accounts(seat).certify_account(request)).certificate_pem)
-    other = await issue(seat)
+    peer = peer_of((await Accounts(ctx).certify_account(request)).certificate_pem)
+    other = await issue(ctx)
     metadata = {FOR_CREDENTIAL: other.encode()}
     assert certificate_of(peer, metadata, "ci") == peer.certificate != other
     assert certificate_of(manager_peer("m2"), metadata, "ci") == other

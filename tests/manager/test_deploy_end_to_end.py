@@ -1,4 +1,4 @@
-"""From a deployed stack to running tasks and back: every loop, real sessions, no network."""
+"""Deploys, scales and removes a stack with all controllers and real sessions, without a network."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ STACK = StackSpec(
 
 
 class Obedient:
-    """Says of every task that it is what managers want it to be."""
+    """An agent that immediately reports every task as being in its desired state."""
 
     def __init__(self, agent: FakeAgent) -> None:
         self._agent = agent
@@ -59,13 +59,13 @@ class Obedient:
 async def until_quiet(swarm: Swarm, agents: list[Obedient]) -> None:
     for _ in range(20):
         await swarm.clock.advance(0.1)
-        await asyncio.sleep(0.002)  # the loops' alarms keep the event loop's time
+        await asyncio.sleep(0.002)  # controller requeues use the event loop's time
         for agent in agents:
             agent.obey()
         await settle()
 
 
-async def test_a_stack_runs_is_scaled_and_goes_without_a_trace() -> None:
+async def test_a_stack_is_deployed_scaled_and_fully_removed() -> None:
     seat = await leading_seat()
     nodes = ["w1", "w2"]
     await put(seat.store, nodes=[builders.node(node) for node in nodes])

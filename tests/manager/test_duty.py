@@ -1,4 +1,4 @@
-"""What keeps a manager from one of its duties once is tried again."""
+"""A periodic task is retried after an expected error, and stops on a bug."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable
 from swarmpy.manager.controllers.base import repeat
 
 
-async def test_a_look_that_is_hindered_is_taken_again() -> None:
+async def test_a_failed_step_is_retried() -> None:
     hindered: Iterator[SwarmPyError] = iter([Unavailable("no leader"), InvalidInput("no key")])
 
     async def look() -> None:
         for error in hindered:
             raise error
-        raise AssertionError("a bug ends the duty")
+        raise AssertionError("a bug stops the task")
 
     with pytest.raises(AssertionError, match="a bug"):
         async with asyncio.timeout(5):
-            await repeat(look, SystemClock(), 0.0, "hindered")
+            await repeat(look, SystemClock(), 0.0, "step_failed")
     assert not list(hindered)

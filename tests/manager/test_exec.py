@@ -68,7 +68,7 @@ class Client:
 
 @dataclass
 class Attached:
-    """The agent's end."""
+    """The agent's side of an exec stream."""
 
     swarm: Swarm
     peer: Peer
@@ -97,7 +97,7 @@ class Attached:
             yield frame
 
 
-async def test_input_and_output_pass_both_ways_to_the_exit_code(swarm: Swarm) -> None:
+async def test_input_output_and_the_exit_code_are_relayed(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     client = Client(swarm).begin(("cat", "-n"))
     await settle()
@@ -121,7 +121,7 @@ async def test_input_and_output_pass_both_ways_to_the_exit_code(swarm: Swarm) ->
     assert client.error is None
 
 
-async def test_an_agent_that_goes_away_ends_the_command_with_an_error(swarm: Swarm) -> None:
+async def test_an_agent_disconnect_fails_the_command(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     client = Client(swarm).begin()
     await settle()
@@ -133,14 +133,14 @@ async def test_an_agent_that_goes_away_ends_the_command_with_an_error(swarm: Swa
     assert isinstance(client.error, Unavailable)
 
 
-async def test_an_agent_that_does_not_take_it_up_is_given_up(swarm: Swarm) -> None:
+async def test_the_command_times_out_if_the_agent_does_not_attach(swarm: Swarm) -> None:
     await swarm.connect("w1")
     client = Client(swarm).begin()
     await asyncio.sleep(0.1)
     assert isinstance(client.error, TimedOut)
 
 
-async def test_the_agents_end_closes_when_the_client_goes(swarm: Swarm) -> None:
+async def test_the_agent_stream_closes_when_the_client_disconnects(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     client = Client(swarm).begin()
     await settle()
@@ -163,19 +163,19 @@ async def test_another_node_cannot_attach(swarm: Swarm) -> None:
     assert isinstance(thief.error, NotFound)
 
 
-async def test_a_task_that_does_not_run_takes_no_command(swarm: Swarm) -> None:
+async def test_exec_requires_a_running_task(swarm: Swarm) -> None:
     client = Client(swarm, "t2").begin()
     await settle()
     assert isinstance(client.error, WrongState)
 
 
-async def test_a_node_without_a_session_takes_no_command(swarm: Swarm) -> None:
+async def test_exec_requires_a_connected_node(swarm: Swarm) -> None:
     client = Client(swarm).begin()
     await settle()
     assert isinstance(client.error, Unavailable)
 
 
-async def test_without_words_it_is_what_the_container_itself_runs(swarm: Swarm) -> None:
+async def test_an_empty_command_attaches_to_the_container(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     Client(swarm).begin(())
     await settle()

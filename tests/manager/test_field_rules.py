@@ -11,6 +11,7 @@ from swarmpy.manager.auth.rules import COVERED, RULES
 from swarmpy.manager.server import Method
 from swarmpy.pb import control_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.store.transaction import Editor
 from tests.tidy.test_tree import ROOT
 
 EXEMPTED = [
@@ -74,16 +75,16 @@ def test_a_new_field_deep_in_a_spec_is_reported():
     assert writable_fields(pool) - LISTED == {"Mount.snapshot"}
 
 
-def test_the_rows_of_every_kind_in_a_stack_are_checked():
+def test_every_kind_of_object_in_a_stack_is_checked():
     kinds = {field.name for field in StackSpec.DESCRIPTOR.fields if field.message_type}
     assert kinds - set(TABLES) == {"labels", "roles", "role_bindings"}
 
 
-def test_no_handler_makes_a_transaction_that_skips_the_checks():
+def test_no_handler_opens_a_transaction_that_skips_admission():
     handlers = (ROOT / "swarmpy" / "manager" / "api").glob("*.py")
     skipping = [
         path.name
         for path in handlers
-        if "Editor(" in path.read_text() or "store.update(" in path.read_text()
+        if f"{Editor.__name__}(" in path.read_text() or "store.update(" in path.read_text()
     ]
-    assert skipping == [], "use Seat.write or Seat.dry_run"
+    assert skipping == [], "use ctx.write or ctx.dry_run"

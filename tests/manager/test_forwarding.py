@@ -1,4 +1,4 @@
-"""Any manager answers the control API; only the leader answers agents. Over real gRPC."""
+"""Over real gRPC: any manager serves the control API, and only the leader serves agents."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from tests.manager.two_managers import control, dispatcher, two_managers
 CREATE = CreateServiceRequest(spec=builders.service_spec("web"))
 
 
-async def test_a_write_at_a_follower_is_done_by_the_leader() -> None:
+async def test_a_follower_forwards_a_write_to_the_leader() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         calls = control(channel)
         service = await calls.CreateService(CREATE)
@@ -44,7 +44,7 @@ async def test_a_write_at_a_follower_is_done_by_the_leader() -> None:
         assert await calls.GetService(GetServiceRequest(service="web")) == service
 
 
-async def test_errors_of_the_leader_come_through_as_they_are() -> None:
+async def test_the_leaders_errors_are_relayed_unchanged() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         calls = control(channel)
         with pytest.raises(NotFound, match="missing") as error, errors_from_the_wire():
@@ -54,7 +54,7 @@ async def test_errors_of_the_leader_come_through_as_they_are() -> None:
             await calls.CreateService(CreateServiceRequest())
 
 
-async def test_a_watch_at_a_follower_is_the_leaders() -> None:
+async def test_a_follower_relays_a_watch() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         calls = control(channel)
         batches = calls.Watch(WatchRequest(tables=["services"]))
@@ -65,7 +65,7 @@ async def test_a_watch_at_a_follower_is_the_leaders() -> None:
         batches.cancel()
 
 
-async def test_a_watch_ends_when_its_leader_does_not_lead_any_more() -> None:
+async def test_a_watch_ends_when_leadership_changes() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         batches = control(channel).Watch(WatchRequest())
         assert (await batches.read()).resync
@@ -89,7 +89,7 @@ async def _create(channel: grpc.aio.Channel) -> None:
     await control(channel).CreateService(CREATE)
 
 
-async def test_without_a_leader_the_call_fails_in_the_end_and_counts_who_answers() -> None:
+async def test_without_a_leader_a_call_times_out_and_counts_reachable_managers() -> None:
     settings = ManagerSettings(leader_wait_s=0.2)
     async with two_managers(settings) as managers, managers.channel("m2") as channel:
         managers.quorum.lead(None)
@@ -122,14 +122,14 @@ async def test_a_call_finds_the_new_leader_when_the_old_one_is_gone() -> None:
         assert len(managers.stores["m2"].view.services) == 1
 
 
-async def test_a_write_in_doubt_at_the_leader_is_in_doubt_at_the_follower() -> None:
+async def test_an_unknown_outcome_is_relayed_by_the_follower() -> None:
     async with two_managers() as managers, managers.channel("m2") as channel:
         managers.quorum.failing = True
         with pytest.raises(OutcomeUnknown), errors_from_the_wire():
             await control(channel).CreateService(CREATE)
 
 
-async def test_a_write_under_way_is_not_repeated_when_the_lead_is_lost() -> None:
+async def test_a_pending_write_is_not_retried_when_leadership_is_lost() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         managers.quorum.proposing = asyncio.Event()
         async with asyncio.TaskGroup() as group:
@@ -137,7 +137,7 @@ async def test_a_write_under_way_is_not_repeated_when_the_lead_is_lost() -> None
             await asyncio.sleep(0.1)
             managers.quorum.lead("m2")
             await asyncio.sleep(0.1)
-            assert not call.done(), "only the log knows what became of it"
+            assert not call.done(), "only the Raft log can tell the outcome"
             managers.quorum.proposing.set()
         assert len(managers.stores["m2"].view.services) == 0
 
@@ -163,7 +163,7 @@ async def _create_in_doubt(channel: grpc.aio.Channel) -> None:
 @pytest.mark.parametrize(
     "who", ["worker:w1", "manager:w1", "manager:stranger"], ids=["worker", "demoted", "removed"]
 )
-async def test_who_is_no_manager_is_refused_before_anything_is_forwarded(at: str, who: str) -> None:
+async def test_a_non_manager_is_denied_before_forwarding(at: str, who: str) -> None:
     async with two_managers() as managers, managers.channel(at, who) as channel:
         request = CreateTokenRequest(role=NODE_ROLE_WORKER)
         with pytest.raises(PermissionDenied) as error, errors_from_the_wire():
@@ -172,7 +172,7 @@ async def test_who_is_no_manager_is_refused_before_anything_is_forwarded(at: str
         assert len(managers.stores["m1"].view.join_tokens) == 0
 
 
-async def test_an_agent_talks_to_the_leader_over_its_session() -> None:
+async def test_an_agent_opens_a_session_with_the_leader() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         session = dispatcher(channel).Session(metadata=(("who", "worker:w1"),))
         await session.write(AgentMessage(hello=hello("w1")))
@@ -184,13 +184,13 @@ async def test_an_agent_talks_to_the_leader_over_its_session() -> None:
         assert await session.code() == grpc.StatusCode.OK
 
 
-@pytest.mark.parametrize("at", ["follower", "lost lead"])
+@pytest.mark.parametrize("at", ["follower", "deposed leader"])
 async def test_a_session_ends_with_the_leaders_address(at: str) -> None:
     async with two_managers() as managers:
         asked, leader = ("m2", "m1") if at == "follower" else ("m1", "m2")
         async with managers.channel(asked) as channel:
             session = dispatcher(channel).Session(metadata=(("who", "worker:w1"),))
-            if at == "lost lead":
+            if at == "deposed leader":
                 await session.write(AgentMessage(hello=hello("w1")))
                 await session.read()
                 managers.quorum.lead("m2")
@@ -199,10 +199,10 @@ async def test_a_session_ends_with_the_leaders_address(at: str) -> None:
             assert error.value.leader == managers.addresses[leader]
 
 
-async def test_lines_that_nobody_asked_for_are_refused_at_once() -> None:
+async def test_unrequested_logs_are_rejected_immediately() -> None:
     async with two_managers() as managers, managers.channel("m1") as channel:
         publish = dispatcher(channel).PublishLogs(metadata=(("who", "worker:w1"),))
-        await publish.write(LogChunk(request_id="nobody's"))
+        await publish.write(LogChunk(request_id="unknown"))
         with pytest.raises(NotFound), errors_from_the_wire():
             await publish
 
@@ -221,15 +221,15 @@ async def test_a_second_swarm_in_one_store_is_refused() -> None:
             )
 
 
-async def test_forwarded_calls_end_when_their_leader_is_deposed_and_silent():
+async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable():
     async with two_managers() as managers, managers.channel("m2") as channel:
-        managers.quorum.proposing = asyncio.Event()  # m1 never answers
+        managers.quorum.proposing = asyncio.Event()  # m1 never responds
         async with asyncio.timeout(20), asyncio.TaskGroup() as group:
             call = group.create_task(_create_in_doubt(channel))
             await asyncio.sleep(0.3)
             managers.quorum.lead("m2")
             await asyncio.sleep(1.5)
-            assert not call.done(), "a deposed leader that is still heard reports the outcome"
+            assert not call.done(), "a deposed leader that is still reachable reports the outcome"
             managers.quorum.unreachable = {"m1"}
         assert len(managers.stores["m2"].view.services) == 0, "the write was not repeated"
 

@@ -1,4 +1,4 @@
-"""What a tag means is settled by the first task that reports it, and found again by a rollback."""
+"""The first task to report an image digest pins it, and a rollback restores it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def spec(image: str) -> ServiceSpec:
 
 
 async def report(seat: Seat, service: Service, task_id: str, digest: str) -> Task:
-    """Let a new task of a service say what its image is."""
+    """Create a task of a service and have it report an image digest."""
     row = Task(id=task_id, service_id=service.id, spec_version=service.spec_version, node_id="n")
     row.status.state = TASK_STATE_ASSIGNED
     await put(seat.store, tasks=[row])
@@ -38,7 +38,7 @@ async def report(seat: Seat, service: Service, task_id: str, digest: str) -> Tas
     return seat.store.view.tasks.get(task_id)
 
 
-async def test_the_first_report_pins_the_service_and_who_follows_in_a_slot() -> None:
+async def test_the_first_report_pins_the_digest_for_the_service_and_its_tasks() -> None:
     seat = await leading_seat()
     service = await Services(seat).create_service(CreateServiceRequest(spec=spec("app:1")))
     first = await report(seat, service, "t1", D1)
@@ -46,10 +46,10 @@ async def test_the_first_report_pins_the_service_and_who_follows_in_a_slot() -> 
     pins = seat.store.view.services.get(service.id).image_pins
     assert (pins.spec_version, dict(pins.digests)) == (1, {"app:1": D1})
     assert dict(first.image_digests) == dict(late.image_digests) == {"app:1": D1}
-    assert seat.store.view.services.get(service.id).spec == service.spec, "specs are the user's"
+    assert seat.store.view.services.get(service.id).spec == service.spec, "the spec is not changed"
 
 
-async def test_a_rollback_runs_the_digest_of_then() -> None:
+async def test_a_rollback_restores_the_earlier_digest() -> None:
     seat = await leading_seat()
     services = Services(seat)
     service = await services.create_service(CreateServiceRequest(spec=spec("app:1")))

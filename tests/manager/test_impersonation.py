@@ -1,4 +1,4 @@
-"""Impersonation needs a permission, and then limits a call to the other user's rights."""
+"""Impersonation needs a permission, and limits a call to the impersonated user's permissions."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 from tests.manager.tenants import stack, tenants
 
-ED, NOBODY = "system:serviceaccount:a:ed", "system:serviceaccount:a:nobody"
+ED, NOBODY = "system:serviceaccount:a:ed", "system:serviceaccount:a:unknown"
 SECRETS = AccessQuestion(verb="get", resource="secrets", namespace="a")
 
 
@@ -39,7 +39,7 @@ async def allow_impersonating(swarm, resource, *names):
     await swarm.bind(resource)
 
 
-async def test_an_administrator_gets_only_the_rights_of_the_other_user(swarm):
+async def test_an_administrator_gets_only_the_permissions_of_the_impersonated_user(swarm):
     with acting_as(NOBODY):
         assert not (await swarm.admin.check_access(SECRETS)).allowed
         with pytest.raises(PermissionDenied, match=f"{NOBODY} may not create configmaps"):
@@ -67,7 +67,7 @@ async def test_an_account_needs_the_permission_for_the_user_and_for_each_group(s
         await swarm.ed.scale("b_web", 2)
 
 
-async def test_asking_about_another_account_is_impersonation_too(swarm):
+async def test_checking_another_accounts_access_counts_as_impersonation(swarm):
     await swarm.admin.apply_objects(stack("b", accounts=[{"name": "b_other"}]))
     assert (await swarm.ed.check_access(SECRETS, account=ED)).allowed
     for other in ("system:serviceaccount:b:other", NOBODY):

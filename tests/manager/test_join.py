@@ -1,4 +1,4 @@
-"""A node without a certificate gets one for a good token, and a clear reason otherwise."""
+"""A new node gets a certificate for a valid token, and a clear error otherwise."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ _, CSR_PEM = new_key_and_csr()
 
 
 class NoTransport:
-    """For managers that need not call anybody."""
+    """A transport for managers that must not call other nodes."""
 
     identity_version = 0
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        raise AssertionError(f"nobody should be called, least of all {address}")
+        raise AssertionError(f"unexpected call to {address}")
 
     async def serve(self, address: str, register: Callable[[grpc.aio.Server], None]) -> RpcServer:
         raise AssertionError(f"nothing should be served on {address}")
@@ -46,7 +46,7 @@ class NoTransport:
 
 @dataclass
 class Joining:
-    """A token, and what one does with it."""
+    """A leader and a join token, with helpers to use it."""
 
     seat: Seat
     clock: StoppedClock
@@ -76,7 +76,7 @@ async def joining(role: NodeRole.ValueType = NODE_ROLE_WORKER, uses: int = 1) ->
     return Joining(seat, clock, parse(made.secret))
 
 
-async def test_a_good_token_gives_a_node_row_and_a_certificate() -> None:
+async def test_a_valid_token_creates_a_node_and_returns_a_certificate() -> None:
     one = await joining()
     response = await one.join()
     subject = subject_of(read_certificate(response.certificate_pem))
@@ -89,14 +89,14 @@ async def test_a_good_token_gives_a_node_row_and_a_certificate() -> None:
     assert one.uses_left() == 0
 
 
-async def test_a_manager_token_gives_a_managers_certificate_and_the_quorum() -> None:
+async def test_a_manager_token_returns_a_manager_certificate_and_the_quorum_members() -> None:
     one = await joining(NODE_ROLE_MANAGER)
     response = await one.join()
     assert subject_of(read_certificate(response.certificate_pem)).role == NODE_ROLE_MANAGER
     assert [(m.node_id, m.raft_address) for m in response.members] == [("m1", "m1:2377")]
 
 
-async def test_a_token_is_good_for_as_many_nodes_as_it_says() -> None:
+async def test_a_token_is_limited_to_its_number_of_uses() -> None:
     one = await joining(uses=2)
     first, second = await one.join(), await one.join()
     assert first.node_id != second.node_id
@@ -104,7 +104,7 @@ async def test_a_token_is_good_for_as_many_nodes_as_it_says() -> None:
         await one.join()
 
 
-async def test_two_joins_at_once_cannot_share_the_last_use() -> None:
+async def test_concurrent_joins_cannot_share_the_last_use() -> None:
     one = await joining()
     results = await asyncio.gather(*(one.join() for _ in range(5)), return_exceptions=True)
     assert sum(isinstance(result, JoinResponse) for result in results) == 1
@@ -123,7 +123,9 @@ async def test_an_expired_token_is_refused() -> None:
 @pytest.mark.parametrize(
     "changes", [{"secret": bytes(16)}, {"token_id": "unknown"}], ids=["wrong secret", "unknown id"]
 )
-async def test_who_does_not_know_the_secret_learns_nothing(changes: dict[str, object]) -> None:
+async def test_a_wrong_secret_and_an_unknown_token_give_the_same_error(
+    changes: dict[str, object],
+) -> None:
     one = await joining()
     with pytest.raises(TokenRefused, match="unknown or was revoked"):
         await one.join(**changes)
@@ -131,7 +133,7 @@ async def test_who_does_not_know_the_secret_learns_nothing(changes: dict[str, ob
 
 
 @pytest.mark.parametrize(("skew_s", "refused"), [(59, False), (61, True), (-61, True)])
-async def test_a_joiner_whose_clock_is_far_off_is_refused(skew_s: int, refused: bool) -> None:
+async def test_a_node_with_too_much_clock_skew_is_rejected(skew_s: int, refused: bool) -> None:
     one = await joining()
     now_ms = one.seat.now_ms + skew_s * 1000
     if not refused:
@@ -143,7 +145,7 @@ async def test_a_joiner_whose_clock_is_far_off_is_refused(skew_s: int, refused: 
     assert one.uses_left() == 1
 
 
-async def test_a_faulty_certificate_request_does_not_use_the_token_up() -> None:
+async def test_an_invalid_csr_does_not_consume_the_token() -> None:
     one = await joining()
     with pytest.raises(InvalidInput):
         await one.join(csr_pem=b"not a request")
@@ -154,7 +156,7 @@ async def test_a_faulty_certificate_request_does_not_use_the_token_up() -> None:
 
 
 async def served(seat: Seat, *requests: JoinRequest) -> tuple[JoinOffer, list[JoinResponse]]:
-    """Join over real sockets, one connection per request; return the offer and the answers."""
+    """Join over real sockets, one connection per request. Return the offer and the responses."""
     server = JoinServer(seat, NoTransport())
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -178,7 +180,7 @@ async def served(seat: Seat, *requests: JoinRequest) -> tuple[JoinOffer, list[Jo
     return offer, answers
 
 
-async def test_the_server_shows_its_authority_before_it_sees_a_secret() -> None:
+async def test_the_server_sends_its_ca_before_it_receives_a_secret() -> None:
     one = await joining()
     offer, (answer,) = await served(one.seat, one.request())
     assert offer.ca_certificate_pem == AUTHORITY.ca_certificate_pem
@@ -186,14 +188,14 @@ async def test_the_server_shows_its_authority_before_it_sees_a_secret() -> None:
     assert answer.node_id in one.seat.store.view.nodes
 
 
-async def test_a_refusal_names_its_error_and_remedy() -> None:
+async def test_a_rejection_includes_the_error_class_and_a_remedy() -> None:
     one = await joining()
     _, (answer,) = await served(one.seat, one.request(secret=bytes(16)))
     assert answer.error_class == "TokenRefused"
     assert answer.remedy
 
 
-async def test_a_host_that_fails_often_has_to_wait() -> None:
+async def test_a_host_with_repeated_failures_is_rate_limited() -> None:
     one = await joining()
     bad = one.request(secret=bytes(16))
     _, answers = await served(one.seat, *[bad] * FAILURES_ALLOWED, one.request())
@@ -201,7 +203,7 @@ async def test_a_host_that_fails_often_has_to_wait() -> None:
     assert one.uses_left() == 1
 
 
-async def test_who_says_nothing_is_hung_up_on() -> None:
+async def test_an_idle_connection_times_out() -> None:
     seat = await leading_seat(settings=ManagerSettings(join_timeout_s=0.05))
     reader = asyncio.StreamReader()
     listener = await asyncio.start_server(lambda r, w: w.close(), "127.0.0.1", 0)
@@ -214,10 +216,10 @@ async def test_who_says_nothing_is_hung_up_on() -> None:
         await writer.wait_closed()
 
 
-# --- afterwards
+# --- after joining
 
 
-async def test_a_renewed_certificate_has_the_role_that_is_wanted(swarm: Swarm) -> None:
+async def test_a_renewed_certificate_has_the_desired_role(swarm: Swarm) -> None:
     membership = Membership(swarm.seat, lambda: swarm.lead)
     request = RenewCertificateRequest(csr_pem=CSR_PEM)
     renewed = await membership.renew_certificate(worker("w1"), request)
@@ -248,7 +250,7 @@ async def test_a_new_manager_becomes_a_voter(swarm: Swarm) -> None:
     assert swarm.seat.api_addresses() == ["m1:2378", "m2:2378"]
 
 
-async def test_a_worker_cannot_join_the_quorum_nor_let_nodes_in(swarm: Swarm) -> None:
+async def test_a_worker_cannot_join_the_quorum_or_forward_joins(swarm: Swarm) -> None:
     membership = Membership(swarm.seat, lambda: swarm.lead)
     status = ManagerStatus(raft_address="w1:2377", api_address="w1:2378")
     with pytest.raises(PermissionDenied):

@@ -1,4 +1,4 @@
-"""Work ends from outside with the reason, and a cancellation stays a cancellation."""
+"""A cancel scope aborts its block with the given error, and does not hide other cancellations."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ async def forever() -> None:
     await asyncio.Event().wait()
 
 
-async def test_a_pull_ends_the_block_with_its_error() -> None:
+async def test_cancel_aborts_the_block_with_the_first_error() -> None:
     leash = Leash()
 
     async def hold() -> None:
@@ -30,7 +30,7 @@ async def test_a_pull_ends_the_block_with_its_error() -> None:
         await task
 
 
-async def test_a_pull_before_the_block_ends_it_as_it_begins() -> None:
+async def test_an_already_cancelled_scope_raises_on_entry() -> None:
     leash = Leash()
     leash.pull(NotFound("gone"))
     with pytest.raises(NotFound):
@@ -38,7 +38,7 @@ async def test_a_pull_before_the_block_ends_it_as_it_begins() -> None:
             pytest.fail("the block must not run")
 
 
-async def test_a_cancellation_is_not_taken_for_a_pull() -> None:
+async def test_task_cancellation_propagates() -> None:
     leash = Leash()
 
     async def hold() -> None:
@@ -52,13 +52,13 @@ async def test_a_cancellation_is_not_taken_for_a_pull() -> None:
         await task
 
 
-async def test_a_timeout_inside_the_block_is_not_taken_for_a_pull() -> None:
+async def test_a_timeout_inside_the_block_propagates() -> None:
     with pytest.raises(TimeoutError):
         async with Leash().held():
             raise TimeoutError
 
 
-async def test_all_leashes_are_pulled_together_also_later_ones() -> None:
+async def test_a_group_cancels_current_and_later_scopes() -> None:
     leashes = Leashes()
 
     async def hold() -> None:
@@ -72,7 +72,7 @@ async def test_all_leashes_are_pulled_together_also_later_ones() -> None:
     assert all(isinstance(result, NotLeader) for result in results)
 
 
-async def test_the_first_that_ends_cancels_the_others() -> None:
+async def test_the_first_coroutine_to_finish_cancels_the_others() -> None:
     cancelled = asyncio.Event()
 
     async def other() -> None:
@@ -85,7 +85,7 @@ async def test_the_first_that_ends_cancels_the_others() -> None:
     assert cancelled.is_set()
 
 
-async def test_the_error_of_the_first_comes_as_it_is() -> None:
+async def test_the_first_error_is_raised_unwrapped() -> None:
     async def fail() -> None:
         raise NotFound("gone")
 

@@ -1,4 +1,4 @@
-"""Lines come from every node that answers; the others cost a warning."""
+"""Logs are merged from every responsive node, and other nodes cause a warning."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WEB = builders.service("s1", builders.service_spec("web", replicas=2))
 
 @dataclass
 class Publisher:
-    """An agent's end of one PublishLogs call."""
+    """The agent's side of one PublishLogs call."""
 
     swarm: Swarm
     agent: FakeAgent
@@ -36,7 +36,7 @@ class Publisher:
         return self.swarm.run(self._publish())
 
     def line(self, task_id: str, text: str) -> None:
-        line = LogLine(task_id=task_id, node_id="a lie", data=text.encode())
+        line = LogLine(task_id=task_id, node_id="forged", data=text.encode())
         self.chunks.put_nowait(LogChunk(request_id=self.request_id, lines=[line]))
 
     def end(self) -> None:
@@ -54,7 +54,7 @@ class Publisher:
 
 
 class Reader:
-    """A client's end of one Logs call."""
+    """The client's side of one Logs call."""
 
     def __init__(self, swarm: Swarm, target: str = "web", *, follow: bool = False) -> None:
         self.sent = Sent()
@@ -87,7 +87,7 @@ async def web(swarm: Swarm) -> Swarm:
     return swarm
 
 
-async def test_lines_of_all_nodes_are_merged_and_then_it_ends(web: Swarm) -> None:
+async def test_logs_of_all_nodes_are_merged_and_the_call_ends(web: Swarm) -> None:
     agents = [await web.connect("w1"), await web.connect("w2")]
     reader = Reader(web)
     await settle()
@@ -103,7 +103,7 @@ async def test_lines_of_all_nodes_are_merged_and_then_it_ends(web: Swarm) -> Non
     assert reader.call.done()
 
 
-async def test_a_node_that_is_down_costs_a_warning_not_the_answer(web: Swarm) -> None:
+async def test_a_disconnected_node_causes_only_a_warning(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web)
     await settle()
@@ -117,7 +117,7 @@ async def test_a_node_that_is_down_costs_a_warning_not_the_answer(web: Swarm) ->
     assert reader.call.done()
 
 
-async def test_a_node_that_says_nothing_for_5_s_costs_a_warning(web: Swarm) -> None:
+async def test_a_node_that_is_unresponsive_for_5_s_causes_a_warning(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     silent = await web.connect("w2")
     reader = Reader(web)
@@ -128,13 +128,13 @@ async def test_a_node_that_says_nothing_for_5_s_costs_a_warning(web: Swarm) -> N
     assert not reader.call.done()
     await web.clock.advance(1.2)
     assert reader.call.done()
-    assert "silent" in reader.warnings()[0]
+    assert "no response for 5 s" in reader.warnings()[0]
     late = Publisher(web, silent).begin()
     await settle()
-    assert late.done(), "nobody listens any more"
+    assert late.done(), "the client is no longer reading"
 
 
-async def test_a_node_that_breaks_off_costs_a_warning(web: Swarm) -> None:
+async def test_an_interrupted_stream_causes_a_warning(web: Swarm) -> None:
     agents = [await web.connect("w1"), await web.connect("w2")]
     reader = Reader(web)
     await settle()
@@ -148,10 +148,10 @@ async def test_a_node_that_breaks_off_costs_a_warning(web: Swarm) -> None:
     await settle()
     assert reader.call.done()
     assert reader.lines() == [("t1", "w1", "half")]
-    assert "broke off" in reader.warnings()[0]
+    assert "was interrupted" in reader.warnings()[0]
 
 
-async def test_following_goes_on_with_tasks_that_appear_later(web: Swarm) -> None:
+async def test_following_includes_tasks_that_start_later(web: Swarm) -> None:
     agents = {name: await web.connect(name) for name in ("w1", "w2")}
     reader = Reader(web, follow=True)
     await settle()
@@ -181,7 +181,7 @@ async def test_following_goes_on_with_tasks_that_appear_later(web: Swarm) -> Non
     assert reader.call.done()
 
 
-async def test_following_a_quiet_node_is_no_reason_to_warn(web: Swarm) -> None:
+async def test_following_an_idle_node_causes_no_warning(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1", follow=True)
     await settle()
@@ -195,7 +195,7 @@ async def test_following_a_quiet_node_is_no_reason_to_warn(web: Swarm) -> None:
     assert reader.call.done(), "a task that has started gets no more nodes"
 
 
-async def test_only_the_node_that_was_asked_may_answer(web: Swarm) -> None:
+async def test_only_the_requested_node_may_publish(web: Swarm) -> None:
     asked = await web.connect("w1")
     reader = Reader(web, "t1")
     await settle()
@@ -210,7 +210,7 @@ async def test_only_the_node_that_was_asked_may_answer(web: Swarm) -> None:
     reader.call.cancel()
 
 
-async def test_lines_of_tasks_that_were_not_asked_for_are_dropped(web: Swarm) -> None:
+async def test_lines_of_unrequested_tasks_are_dropped(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1")
     await settle()
@@ -222,7 +222,7 @@ async def test_lines_of_tasks_that_were_not_asked_for_are_dropped(web: Swarm) ->
     assert reader.lines() == [("t1", "w1", "mine")]
 
 
-async def test_agents_stop_sending_when_the_client_goes(web: Swarm) -> None:
+async def test_agents_stop_sending_when_the_client_disconnects(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     reader = Reader(web, "t1", follow=True)
     await settle()
@@ -233,7 +233,7 @@ async def test_agents_stop_sending_when_the_client_goes(web: Swarm) -> None:
     assert call.done()
 
 
-async def test_a_slow_client_holds_the_agent_back(web: Swarm) -> None:
+async def test_a_slow_client_applies_backpressure_to_the_agent(web: Swarm) -> None:
     publisher = Publisher(web, await web.connect("w1"))
     may_read = asyncio.Event()
     logs = Logs(web.seat, lambda: web.lead)
@@ -251,7 +251,7 @@ async def test_a_slow_client_holds_the_agent_back(web: Swarm) -> None:
     await settle(2000)
     assert publisher.chunks.qsize() > 300, "most of it waits at the agent"
     await web.clock.advance(20)
-    assert not call.done(), "held back is not silent"
+    assert not call.done(), "backpressure is not a timeout"
     may_read.set()
     await settle(3000)
     assert publisher.chunks.empty()

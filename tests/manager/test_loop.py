@@ -1,4 +1,4 @@
-"""A control loop decides on what is, when something changed or its time has come."""
+"""A controller reconciles the current state after a change or at a requeue time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.manager.hand_clock import HandClock, settle
 
 
 class Log:
-    """Applies what is proposed at once, unless it is told to fail first."""
+    """Applies proposals immediately, after first raising any errors in `failures`."""
 
     def __init__(self, store: Store) -> None:
         self.entries = 0
@@ -39,7 +39,7 @@ class Log:
 
 
 class Recorder(ControlLoop):
-    """One key per service; does what the test puts into `decisions`, once."""
+    """One key per service. Returns each of the test's `decisions` once."""
 
     tables = ("services",)
 
@@ -61,7 +61,7 @@ class Recorder(ControlLoop):
 
 
 class Bench:
-    """A store, a log and a loop that runs."""
+    """A store, a log and a controller."""
 
     def __init__(self, clock: HandClock | None = None) -> None:
         self.clock = clock or HandClock()
@@ -80,7 +80,7 @@ class Bench:
                 row.job_iteration += 1
 
     def asked(self) -> list[str]:
-        """Return the keys that were decided on since the last call."""
+        """Return the keys that were reconciled since the last call."""
         keys = [key for key, _ in self.loop.asked]
         self.loop.asked.clear()
         return keys
@@ -94,7 +94,7 @@ class Bench:
             running.cancel()
 
 
-async def test_it_looks_at_everything_first_and_then_at_what_changed() -> None:
+async def test_all_keys_are_reconciled_at_start_and_then_only_changed_ones() -> None:
     bench = Bench()
     await bench.put("a", "b")
     async with bench.running():
@@ -103,10 +103,10 @@ async def test_it_looks_at_everything_first_and_then_at_what_changed() -> None:
         await settle()
         assert bench.asked() == ["b"]
         await bench.clock.advance(3600)
-        assert bench.asked() == [], "without a change or an alarm it sleeps"
+        assert bench.asked() == [], "without a change or a requeue it sleeps"
 
 
-async def test_what_is_decided_is_committed_in_one_transaction() -> None:
+async def test_actions_of_several_keys_are_committed_in_one_transaction() -> None:
     bench = Bench()
     await bench.put("a", "b")
     for key in ("a", "b"):
@@ -116,7 +116,7 @@ async def test_what_is_decided_is_committed_in_one_transaction() -> None:
         assert bench.log.entries == 2
 
 
-async def test_a_decision_may_say_when_to_look_again() -> None:
+async def test_a_decision_can_requeue_its_key() -> None:
     bench = Bench()
     await bench.put("a")
     bench.loop.decisions["a"] = [Decision(look_again_ms=bench.clock.now_ms + 500)]
@@ -130,7 +130,7 @@ async def test_a_decision_may_say_when_to_look_again() -> None:
         assert bench.asked() == []
 
 
-async def test_a_commit_wakes_it_while_it_waits_for_an_alarm() -> None:
+async def test_a_commit_wakes_the_controller_while_a_requeue_is_pending() -> None:
     bench = Bench()
     await bench.put("a", "b")
     bench.loop.decisions["a"] = [Decision(look_again_ms=bench.clock.now_ms + 500)]
@@ -143,7 +143,7 @@ async def test_a_commit_wakes_it_while_it_waits_for_an_alarm() -> None:
         assert bench.asked() == ["a"]
 
 
-async def test_only_the_latest_decision_says_when_to_look_again() -> None:
+async def test_the_latest_decision_replaces_the_requeue_time() -> None:
     bench = Bench()
     await bench.put("a")
     now_ms = bench.clock.now_ms
@@ -155,13 +155,13 @@ async def test_only_the_latest_decision_says_when_to_look_again() -> None:
     async with bench.running():
         await bench.touch("a")
         await bench.clock.advance(0.5)
-        assert bench.asked() == ["a", "a"], "the first alarm is void"
+        assert bench.asked() == ["a", "a"], "the first requeue was replaced"
         await bench.clock.advance(0.4)
         assert bench.asked() == ["a"]
 
 
 @pytest.mark.parametrize("now_ms", [1001, 1_754_200_001_002, 1_754_200_001_005])
-async def test_an_alarm_comes_at_its_millisecond_whatever_floats_make_of_it(now_ms: int) -> None:
+async def test_a_requeue_fires_at_its_millisecond_despite_float_rounding(now_ms: int) -> None:
     bench = Bench(HandClock((now_ms - 7) / 1000))
     await bench.put("a")
     bench.loop.decisions["a"] = [Decision(look_again_ms=now_ms)]
@@ -170,7 +170,7 @@ async def test_an_alarm_comes_at_its_millisecond_whatever_floats_make_of_it(now_
         assert bench.loop.asked[1:] == [("a", now_ms)]
 
 
-async def test_looking_again_at_once_lets_others_run_in_between() -> None:
+async def test_an_immediate_requeue_lets_other_work_run_in_between() -> None:
     bench = Bench()
     await bench.put("a")
     bench.loop.decisions["a"] = [Decision(look_again_ms=0)] * 10
@@ -180,7 +180,7 @@ async def test_looking_again_at_once_lets_others_run_in_between() -> None:
         assert bench.asked() == ["a"]
 
 
-async def test_void_alarms_do_not_pile_up() -> None:
+async def test_superseded_requeues_do_not_accumulate() -> None:
     bench = Bench()
     await bench.put("a")
     far_ms = bench.clock.now_ms + 10_000_000
@@ -196,7 +196,7 @@ async def test_void_alarms_do_not_pile_up() -> None:
 
 
 @pytest.mark.parametrize("error", [Conflict("changed"), OutcomeUnknown("leader lost")])
-async def test_when_a_commit_fails_it_looks_and_decides_again(error: SwarmPyError) -> None:
+async def test_a_failed_commit_is_decided_again(error: SwarmPyError) -> None:
     bench = Bench()
     await bench.put("a")
     planned = Decision((CreateTask(task("", of=service("a"))),))
@@ -207,7 +207,7 @@ async def test_when_a_commit_fails_it_looks_and_decides_again(error: SwarmPyErro
         assert len(bench.store.view.tasks) == 1
 
 
-async def test_a_manager_that_leads_no_more_ends_the_loop() -> None:
+async def test_losing_leadership_stops_the_controller() -> None:
     bench = Bench()
     await bench.put("a")
     bench.loop.decisions["a"] = [Decision((CreateTask(task("", of=service("a"))),))]
@@ -216,7 +216,7 @@ async def test_a_manager_that_leads_no_more_ends_the_loop() -> None:
         await bench.loop.run()
 
 
-async def test_what_was_decided_on_an_older_row_is_dropped_and_decided_again() -> None:
+async def test_a_decision_on_a_stale_object_is_discarded_and_repeated() -> None:
     bench = Bench()
     await bench.put("a")
     async with bench.store.update() as tx:
@@ -229,7 +229,7 @@ async def test_what_was_decided_on_an_older_row_is_dropped_and_decided_again() -
         bench.store.connect(applied)
         async with bench.store.update() as tx:
             with tx.tasks.edit("t1") as row:
-                row.pending_reason = "somebody else was here"
+                row.pending_reason = "concurrent write"
         return await applied(entry)
 
     bench.store.connect(slow)
@@ -237,7 +237,7 @@ async def test_what_was_decided_on_an_older_row_is_dropped_and_decided_again() -
         assert bench.asked() == ["a", "a"]
     row = bench.store.view.tasks.get("t1")
     assert row.desired_state == TASK_STATE_REMOVE
-    assert row.pending_reason == "somebody else was here"
+    assert row.pending_reason == "concurrent write"
 
 
 async def test_a_bug_in_a_decision_is_not_swallowed() -> None:

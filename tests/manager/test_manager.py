@@ -1,4 +1,4 @@
-"""Duties run while a manager leads, and only then."""
+"""Background tasks run only while the manager is the leader."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from tests.manager.two_managers import Loopback
 
 
 class Failing(ControlLoop):
-    """Runs; fails when it is told to."""
+    """A controller that counts its runs and fails when `fails` is set."""
 
     tables = ("nodes",)
     running = 0
@@ -49,7 +49,7 @@ class Failing(ControlLoop):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         if Failing.fails:
-            raise AssertionError("a bug in a duty")
+            raise AssertionError("a bug in a controller")
         return Decision()
 
     async def run(self) -> None:
@@ -90,10 +90,10 @@ async def running() -> AsyncIterator[Running]:
     yield running
     running.task.cancel()
     await asyncio.wait([running.task])
-    assert Failing.running == 0, "no duty outlives its manager"
+    assert Failing.running == 0, "no background task outlives its manager"
 
 
-async def test_gaining_the_lead_begins_every_duty_and_losing_it_ends_them(running: Running) -> None:
+async def test_background_tasks_start_and_stop_with_leadership(running: Running) -> None:
     assert Failing.running == 1
     assert isinstance(running.manager.lead(), Lead)
     running.quorum.lead("m2")
@@ -106,7 +106,7 @@ async def test_gaining_the_lead_begins_every_duty_and_losing_it_ends_them(runnin
     assert (Failing.running, Failing.started) == (1, 2)
 
 
-async def test_a_duty_that_fails_hands_the_lead_over(running: Running) -> None:
+async def test_a_failed_task_transfers_leadership(running: Running) -> None:
     Failing.fails = True
     await put(running.seat.store, nodes=[])
     async with running.seat.store.update() as tx:
@@ -117,7 +117,7 @@ async def test_a_duty_that_fails_hands_the_lead_over(running: Running) -> None:
     assert Failing.running == 0
 
 
-async def test_with_nobody_to_hand_over_to_duties_begin_again_after_a_pause(
+async def test_without_another_manager_tasks_restart_after_a_backoff(
     running: Running,
 ) -> None:
     Failing.fails = True
@@ -131,7 +131,7 @@ async def test_with_nobody_to_hand_over_to_duties_begin_again_after_a_pause(
     assert running.seat.leads
 
 
-async def test_every_rpc_is_answered_by_one_function_of_the_right_types() -> None:
+async def test_every_rpc_has_one_handler_with_matching_types() -> None:
     seat = await leading_seat()
     lead = Lead(seat, loops=())
     parts = {
@@ -164,11 +164,11 @@ async def test_every_rpc_is_answered_by_one_function_of_the_right_types() -> Non
     ("name", "expected"),
     [("ListNodes", "list_nodes"), ("Watch", "watch"), ("JoinQuorum", "join_quorum")],
 )
-def test_methods_are_named_as_the_rpcs(name: str, expected: str) -> None:
+def test_methods_are_named_after_the_rpcs(name: str, expected: str) -> None:
     assert snake(name) == expected
 
 
-def test_a_token_is_forgotten_a_day_after_its_end() -> None:
+def test_a_token_is_deleted_a_day_after_it_expires() -> None:
     view = View()
     view.join_tokens.put("k1", JoinToken(id="k1", expires_at_ms=1000))
     clock = StoppedClock()

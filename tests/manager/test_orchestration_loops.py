@@ -1,4 +1,4 @@
-"""The loops run side by side, each on its own commits, and never fight."""
+"""The orchestrators converge when they run concurrently and commit independently."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.core.toy_world import ToyClock, ToyWorld
 
 
 class LoopClock(ToyClock):
-    """Shows the time of the loop that runs."""
+    """A clock that follows the event loop's time."""
 
     @property
     def now_ms(self) -> int:
@@ -34,7 +34,7 @@ class LoopClock(ToyClock):
 
     @now_ms.setter
     def now_ms(self, value: int) -> None:
-        """Time is the loop's."""
+        """Ignored: the event loop controls the time."""
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -42,7 +42,7 @@ class LoopClock(ToyClock):
 
 @dataclass
 class RacingWorld(ToyWorld):
-    """A toy world whose loops run as they do on a leader, over a log with a latency."""
+    """A toy cluster whose controllers run as on a leader, over a log with random latency."""
 
     clock: ToyClock = field(default_factory=LoopClock)
 
@@ -106,7 +106,7 @@ async def race(rng: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_whatever_the_order_of_commits_what_is_wanted_runs_in_the_end(seed: int) -> None:
+def test_the_service_converges_in_any_commit_order(seed: int) -> None:
     run(race, seed)
 
 
@@ -131,5 +131,5 @@ async def come_and_go(rng: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_a_service_that_comes_and_goes_leaves_no_task_behind(seed: int) -> None:
+def test_repeated_creation_and_removal_leaves_no_tasks(seed: int) -> None:
     run(come_and_go, seed)

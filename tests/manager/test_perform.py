@@ -1,4 +1,4 @@
-"""Each action writes what it says, into one transaction, and only forward in time."""
+"""Each action is written to one transaction, and task states never move backwards."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     VirtualAddress,
 )
-from swarmpy.pb.transaction_pb2 import Transaction
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_NEW,
@@ -58,7 +58,7 @@ NOW_MS = 5000
 
 
 class World:
-    """One service, one task, one network."""
+    """A store with one service, one task and one network."""
 
     def __init__(self) -> None:
         self.ids = IdSource(random.Random(3))
@@ -83,7 +83,7 @@ class World:
         return self.store.view.tasks.get(task_id)
 
 
-def test_a_created_task_gets_an_id_of_its_own() -> None:
+def test_each_created_task_gets_a_unique_id() -> None:
     world = World()
     world.do(*(CreateTask(Task(service_id="s1", slot=2)) for _ in range(2)))
     assert [row.slot for row in world.store.view.tasks if row.id != "t1"] == [2, 2]
@@ -94,7 +94,7 @@ def test_a_task_is_not_created_when_its_service_changed_meanwhile(fate: str) -> 
     world = World()
     tx = Editor(world.store.view)
     perform(tx, [CreateTask(Task(service_id="s1"))], world.ids, NOW_MS)
-    late = Transaction.FromString(tx.entry("late", NOW_MS))
+    late = TransactionEntry.FromString(tx.entry("late", NOW_MS))
     other = Editor(world.store.view)
     if fate == "changed":
         with other.services.edit("s1") as row:
@@ -108,13 +108,13 @@ def test_a_task_is_not_created_when_its_service_changed_meanwhile(fate: str) -> 
     assert (stale.table, stale.id) == ("services", "s1")
 
 
-def test_a_task_of_no_service_needs_none() -> None:
+def test_a_task_can_be_created_without_a_service() -> None:
     world = World()
     world.do(CreateTask(Task()))
     assert len(world.store.view.tasks) == 2
 
 
-def test_deleting_removes_the_row() -> None:
+def test_delete_actions_remove_objects() -> None:
     world = World()
     world.do(DeleteTask("t1"), DeleteRow("networks", "w1"))
     assert not len(world.store.view.tasks)
@@ -123,7 +123,7 @@ def test_deleting_removes_the_row() -> None:
         world.do(DeleteTask("t1"))
 
 
-def test_a_task_goes_its_way_through_allocation_and_assignment() -> None:
+def test_a_task_is_allocated_assigned_and_orphaned() -> None:
     world = World()
     world.do(SetPendingReason("t1", "no address yet"))
     assert world.task().pending_reason == "no address yet"
@@ -141,7 +141,7 @@ def test_a_task_goes_its_way_through_allocation_and_assignment() -> None:
     assert world.task().status.error == "node n1 was removed"
 
 
-def test_managers_say_when_a_task_starts_what_it_counts_as_and_when_it_stops() -> None:
+def test_start_time_spec_version_and_desired_state_are_written() -> None:
     world = World()
     world.do(StartAt("t1", 77), AdoptTask("t1", 9), SetDesiredState("t1", TASK_STATE_SHUTDOWN))
     row = world.task()
@@ -165,14 +165,14 @@ BACKWARDS: list[tuple[Action, Action]] = [
 @pytest.mark.parametrize(
     ("first", "then"), BACKWARDS, ids=["desired", "node", "observed", "end", "version"]
 )
-def test_nothing_goes_back_in_time(first: Action, then: Action) -> None:
+def test_backward_transitions_are_rejected(first: Action, then: Action) -> None:
     world = World()
     world.do(first)
     with pytest.raises(AssertionError):
         world.do(then)
 
 
-def test_ports_are_filled_in_or_the_reason_why_not() -> None:
+def test_allocated_ports_or_the_allocation_error_are_written() -> None:
     world = World()
     world.do(AllocatePorts("s1", (), "port 80 is taken"))
     row = world.store.view.services.get("s1")
@@ -183,7 +183,7 @@ def test_ports_are_filled_in_or_the_reason_why_not() -> None:
     assert [port.published for port in row.ports] == [30000]
 
 
-def test_virtual_addresses_replace_those_of_before() -> None:
+def test_virtual_addresses_replace_the_previous_ones() -> None:
     world = World()
     world.do(AllocateVirtualAddresses("s1", (), "it is full"))
     assert world.store.view.services.get("s1").virtual_address_error == "it is full"
@@ -200,13 +200,13 @@ def test_a_subnet_is_written_to_its_network() -> None:
     assert world.store.view.networks.get("w1").subnet == "10.128.0.0/24"
 
 
-def test_the_number_of_an_overlay_is_written_to_it() -> None:
+def test_a_vxlan_id_is_written_to_its_network() -> None:
     world = World()
     world.do(AllocateVxlanId("w1", 4097))
     assert world.store.view.networks.get("w1").vxlan_id == 4097
 
 
-def test_a_rollout_is_recorded_and_may_put_the_service_back() -> None:
+def test_a_rollout_status_is_written_and_can_restore_a_revision() -> None:
     world = World()
     status = RolloutStatus(state=ROLLOUT_STATE_ROLLING_BACK, spec_version=2)
     old = service_spec("web", task=task_spec("demo:0"))
@@ -221,7 +221,7 @@ def test_a_rollout_is_recorded_and_may_put_the_service_back() -> None:
     assert row.rollout == status
     assert row.spec_version == 2
     assert not row.HasField("previous_spec")
-    assert not row.ports_allocated, "the ports of that spec are looked at again"
+    assert not row.ports_allocated, "the restored spec's ports are reallocated"
 
 
 def test_events_get_ids() -> None:

@@ -42,7 +42,7 @@ async def test_without_a_label_or_default_everything_is_admitted(swarm):
     assert swarm.service("a_x").pod_security == ""
 
 
-async def test_the_enforce_label_binds_every_caller_and_api(swarm):
+async def test_the_enforce_label_applies_to_every_caller_and_api(swarm):
     await swarm.ed.apply_objects(stack(volumes=[BIND]))
     await label(swarm, "baseline")
     await swarm.ed.apply_objects(workload())
@@ -66,7 +66,7 @@ async def test_the_enforce_label_binds_every_caller_and_api(swarm):
     assert swarm.store.index == before
 
 
-async def test_the_default_binds_only_other_accounts_in_unlabelled_namespaces(swarm):
+async def test_the_default_applies_only_to_other_accounts_in_unlabelled_namespaces(swarm):
     await swarm.admin.update_cluster(ClusterSpec(default_pod_security="restricted"))
     with pytest.raises(PermissionDenied, match="must drop ALL"):
         await swarm.ed.apply_objects(workload())
@@ -79,7 +79,7 @@ async def test_the_default_binds_only_other_accounts_in_unlabelled_namespaces(sw
         await swarm.admin.update_cluster(ClusterSpec(default_pod_security="strict"))
 
 
-async def test_an_existing_workload_is_kept_but_cannot_be_changed_or_brought_back(swarm):
+async def test_an_existing_workload_is_kept_but_cannot_be_changed_or_restored(swarm):
     await swarm.ed.apply_objects(workload(**PRIVILEGED))
     [warning] = await warnings_of(label(swarm, "baseline"))
     assert "existing workload a_x" in warning

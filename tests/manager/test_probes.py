@@ -1,4 +1,4 @@
-"""Every node is asked to probe all others; whoever does not report in time is named."""
+"""Every node probes the others, and nodes that do not report in time are listed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def report(agent: FakeAgent, from_id: str, to_id: str) -> None:
     agent.say(probes=ProbeReport(request_id=request_id, probes=probes))
 
 
-async def test_the_answer_is_there_with_the_last_report(swarm: Swarm) -> None:
+async def test_the_check_finishes_with_the_last_report(swarm: Swarm) -> None:
     one = await swarm.connect("w1")
     other = await swarm.connect("w2")
     answer = await asked(swarm, "w1", "w2")
@@ -36,7 +36,7 @@ async def test_the_answer_is_there_with_the_last_report(swarm: Swarm) -> None:
     assert not found.silent_ids
 
 
-async def test_nodes_are_told_which_services_policies_shut(swarm: Swarm) -> None:
+async def test_the_request_lists_the_services_that_policies_restrict(swarm: Swarm) -> None:
     one = await swarm.connect("w1")
     answer = asyncio.create_task(swarm.lead.probes.run({"w1": []}, ["shut"]))
     await settle()
@@ -45,14 +45,14 @@ async def test_nodes_are_told_which_services_policies_shut(swarm: Swarm) -> None
     await answer
 
 
-async def test_who_is_not_connected_or_does_not_report_is_named(swarm: Swarm) -> None:
+async def test_disconnected_and_unresponsive_nodes_are_listed(swarm: Swarm) -> None:
     await swarm.connect("w1")
     answer = await asked(swarm, "w1", "gone")
     await swarm.clock.advance(PATIENCE_S + 0.1)
     assert list((await answer).silent_ids) == ["gone", "w1"]
 
 
-async def test_nobody_is_waited_for_when_nobody_could_be_asked(swarm: Swarm) -> None:
+async def test_the_check_returns_immediately_if_no_node_is_connected(swarm: Swarm) -> None:
     answer = await asked(swarm, "gone")
     assert list((await answer).silent_ids) == ["gone"]
 

@@ -1,4 +1,4 @@
-"""The quorum follows the roles that are wanted, and is never given up by a demotion."""
+"""Raft membership follows the desired roles, and a demotion never loses quorum."""
 
 from __future__ import annotations
 
@@ -37,21 +37,21 @@ async def demote(seat: Seat, node_id: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("members", "reachable", "gone", "expected"),
+    ("members", "reachable", "removed", "expected"),
     [
         pytest.param("abc", "abc", "c", True, id="three to two"),
-        pytest.param("abc", "ab", "c", True, id="the one that is down goes"),
-        pytest.param("abc", "ab", "b", False, id="the one that is up goes, one is left of two"),
+        pytest.param("abc", "ab", "c", True, id="remove the unreachable member"),
+        pytest.param("abc", "ab", "b", False, id="remove a reachable member, leaving one of two"),
         pytest.param("ab", "ab", "b", True, id="two to one"),
         pytest.param("a", "a", "a", False, id="the last one"),
         pytest.param("abcde", "abc", "d", True, id="three of four"),
         pytest.param("abcde", "abc", "c", False, id="two of four"),
     ],
 )
-def test_a_quorum_survives_while_most_of_the_rest_answer(
-    members: str, reachable: str, gone: str, expected: bool
+def test_quorum_is_kept_while_a_majority_of_the_rest_is_reachable(
+    members: str, reachable: str, removed: str, expected: bool
 ) -> None:
-    assert survives(members, reachable, gone) == expected
+    assert survives(members, reachable, removed) == expected
 
 
 async def test_a_demoted_manager_leaves_the_quorum_first() -> None:
@@ -65,7 +65,7 @@ async def test_a_demoted_manager_leaves_the_quorum_first() -> None:
     assert node.role == NODE_ROLE_MANAGER, "until it has another certificate"
 
 
-async def test_a_demoted_leader_hands_over_and_is_removed_by_the_next() -> None:
+async def test_a_demoted_leader_transfers_leadership_before_it_is_removed() -> None:
     seat, quorum = await of_managers(3)
     await demote(seat, "m1")
     await QuorumDuty(seat).look()
@@ -83,12 +83,12 @@ async def test_the_last_manager_cannot_be_demoted() -> None:
 async def test_a_demotion_that_would_lose_the_quorum_is_refused() -> None:
     seat, quorum = await of_managers(3)
     quorum.unreachable = {"m3"}
-    with pytest.raises(WrongState, match="1 of 2 managers answer"):
+    with pytest.raises(WrongState, match="1 of 2 managers are reachable"):
         await demote(seat, "m2")
     await demote(seat, "m3")
 
 
-async def test_demotions_that_are_under_way_count() -> None:
+async def test_pending_demotions_are_counted() -> None:
     seat, quorum = await of_managers(3)
     await demote(seat, "m2")
     await demote(seat, "m3")
@@ -99,7 +99,7 @@ async def test_demotions_that_are_under_way_count() -> None:
     assert set(quorum.addresses) == {"m1"}
 
 
-async def test_a_member_is_not_removed_when_the_rest_could_not_agree() -> None:
+async def test_a_member_is_not_removed_if_the_rest_would_have_no_quorum() -> None:
     seat, quorum = await of_managers(3)
     await demote(seat, "m2")
     quorum.unreachable = {"m3"}
@@ -123,7 +123,7 @@ async def test_a_manager_is_demoted_before_it_is_removed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "force", "goes"),
+    ("state", "force", "is_removed"),
     [
         (NODE_STATE_DOWN, False, True),
         (NODE_STATE_READY, False, False),
@@ -132,12 +132,12 @@ async def test_a_manager_is_demoted_before_it_is_removed() -> None:
     ids=["down", "up", "up, by force"],
 )
 async def test_a_node_is_removed_when_it_is_down_or_by_force(
-    state: int, force: bool, goes: bool
+    state: int, force: bool, is_removed: bool
 ) -> None:
     seat, _ = await of_managers(1)
     await put(seat.store, nodes=[builders.node("w1", state=state)])  # type: ignore[arg-type]
     request = RemoveNodeRequest(node="w1", force=force)
-    if goes:
+    if is_removed:
         await nodes_of(seat).remove_node(request)
         assert "w1" not in seat.store.view.nodes
         assert seat.store.view.events.by("object_id", "w1")[-1].reason == "NodeRemoved"

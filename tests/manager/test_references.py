@@ -1,4 +1,4 @@
-"""An account that may edit one namespace cannot reach or divert what belongs to another."""
+"""An account that may edit one namespace cannot use or take over the objects of another."""
 
 import asyncio
 
@@ -158,7 +158,7 @@ async def test_a_reference_to_another_namespace_is_refused(swarm, case):
     assert swarm.store.index == before
 
 
-async def test_ordinary_use_of_the_own_namespace_works(swarm):
+async def test_references_within_the_same_namespace_are_allowed(swarm):
     like_b = SETUP[SETUP.index("kind: Secret") :].replace("namespace: b", "namespace: a")
     await swarm.ed.apply_objects(manifest(like_b.replace("b.test", "a.test").replace("8080", "81")))
     await swarm.admin.login_registry("docker.io", "user", "password")
@@ -181,7 +181,7 @@ async def test_ordinary_use_of_the_own_namespace_works(swarm):
         await swarm.ed.apply_objects(workload(**secret(name="a_db_typo")))
 
 
-async def test_an_id_is_judged_whatever_name_comes_with_it(swarm):
+async def test_an_id_is_checked_regardless_of_the_accompanying_name(swarm):
     [row] = swarm.store.view.secrets
     await swarm.ed.apply_objects(workload())
     with pytest.raises(PermissionDenied, match=B_SECRET):
@@ -191,7 +191,7 @@ async def test_an_id_is_judged_whatever_name_comes_with_it(swarm):
         await swarm.ed.update_service("a_x", service(task={"networks": [{"network": network.id}]}))
 
 
-async def test_rights_in_the_other_namespace_permit_the_reference(swarm):
+async def test_permissions_in_the_other_namespace_allow_the_reference(swarm):
     await swarm.bind("view", "b")
     for case in ("secret", "volume", "backend"):
         with pytest.raises(PermissionDenied):
@@ -255,7 +255,7 @@ async def test_a_shared_host_is_open_until_it_is_unshared(swarm):
         await swarm.admin.update_cluster(ClusterSpec(shared_hosts=["http://b.test"]))
 
 
-async def test_of_two_concurrent_claims_one_is_refused(swarm):
+async def test_one_of_two_concurrent_claims_is_denied(swarm):
     await swarm.bind("edit", "priv")
     claims = (swarm.ed.apply_objects(route("new.test", of=of)) for of in ("a", "priv"))
     results = await asyncio.gather(*claims, return_exceptions=True)
@@ -323,14 +323,14 @@ async def test_a_new_namespace_cannot_pose_as_another(swarm, request_):
     assert (await swarm.ed.apply_objects(namespace("c", {}))).changes[0].action == "created"
 
 
-async def test_a_name_that_is_also_the_prefix_of_an_own_id_removes_nothing_foreign(swarm):
+async def test_a_name_that_matches_an_id_prefix_cannot_remove_a_foreign_secret(swarm):
     own = Secret(id="db0", stack_id=swarm.store.view.stacks.resolve("a").id, spec={"name": "a_s"})
     await put(swarm.store, secrets=[own, Secret(id="s", number=2, spec={"name": "db.2"})])
     with pytest.raises(PermissionDenied, match="delete secrets 'db'"):
         await swarm.ed.remove_secret("db")
 
 
-async def test_volume_reattachment_and_tag_lookups_need_rights_on_their_object(swarm):
+async def test_volume_reattachment_and_tag_lookups_need_permission_on_their_object(swarm):
     with pytest.raises(PermissionDenied, match="patch persistentvolumeclaims 'data'"):
         await swarm.ed.reattach_volume("b_data", "w1")
     for name in ("", "b_web"):
@@ -338,7 +338,7 @@ async def test_volume_reattachment_and_tag_lookups_need_rights_on_their_object(s
             await swarm.ed.resolve_images(["hello"], service=name)
 
 
-async def test_a_tag_lookup_needs_the_right_to_use_the_registry_login(swarm):
+async def test_a_tag_lookup_needs_permission_to_use_the_registry_credential(swarm):
     rule = {"verbs": ["patch"], "groups": ["*"], "resources": ["*"]}
     await swarm.admin.apply_objects(ApplyObjectsRequest(roles=[{"name": "p", "rules": [rule]}]))
     await swarm.bind("p", "b")

@@ -99,16 +99,16 @@ async def test_the_role_comes_from_the_store():
 
 
 @pytest.mark.parametrize(
-    ("identity", "why"),
+    ("identity", "message"),
     [
-        (expired("removed"), "does not belong"),
-        (expired("removed", role=NODE_ROLE_MANAGER), "does not belong"),
+        (expired("removed"), "no longer a member"),
+        (expired("removed", role=NODE_ROLE_MANAGER), "no longer a member"),
         (expired(role=NODE_ROLE_UNSPECIFIED), "not a node certificate"),
         (expired(authority=Authority.create("c1", EPOCH_S)), "not issued by"),
     ],
 )
-async def test_only_members_renew(identity, why):
-    with pytest.raises(PermissionDenied, match=why):
+async def test_only_members_renew(identity, message):
+    with pytest.raises(PermissionDenied, match=message):
         await Enrollment(await swarm_with_workers()).admit(request(identity))
 
 
@@ -137,7 +137,7 @@ async def test_a_node_token_restores_its_node_once():
         await Enrollment(seat).admit(late)
 
 
-async def test_tokens_do_not_serve_another_purpose():
+async def test_join_and_rejoin_tokens_are_not_interchangeable():
     seat = await swarm_with_workers()
     of_node, ordinary = await token_for(seat, "w1"), await token_for(seat)
     new_node = request(expired(), of_node)
@@ -152,7 +152,7 @@ async def test_a_node_token_does_not_restore_a_removed_node():
     seat = await swarm_with_workers()
     token = await token_for(seat, "w1")
     await seat.write(lambda tx: tx.nodes.delete("w1"))
-    with pytest.raises(PermissionDenied, match="does not belong"):
+    with pytest.raises(PermissionDenied, match="no longer a member"):
         await Enrollment(seat).admit(request(expired(), token))
     with pytest.raises(NotFound):
         await token_for(seat, "w1")
@@ -166,7 +166,7 @@ async def test_refused_renewals_do_not_lock_out_the_rejoin():
     assert answers[-1].node_id == "w1"
 
 
-async def test_only_a_manager_by_its_stored_state_signs_its_own_certificate():
+async def test_only_a_node_stored_as_a_manager_signs_its_own_certificate():
     view = (await swarm_with_workers()).store.view
     manager = expired("m1", days=4000, role=NODE_ROLE_MANAGER)
     renewed = sign_from_state(view, manager, EPOCH_S)

@@ -1,4 +1,4 @@
-"""What a swarm remembers of those that it removed."""
+"""The cluster keeps a bounded list of removed nodes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from swarmpy.manager.removal import REMOVED_MAX, remember_removed
 from swarmpy.pb.objects_pb2 import Cluster
 
 
-def test_the_last_ones_are_remembered_once_each_the_newest_last() -> None:
+def test_the_most_recent_removals_are_kept_once_each_in_order() -> None:
     cluster = Cluster(gossip_keys=first_ring(bytes(32), 0))
     for number in range(REMOVED_MAX + 5):
         remember_removed(cluster, f"n{number}")
@@ -17,7 +17,7 @@ def test_the_last_ones_are_remembered_once_each_the_newest_last() -> None:
     assert cluster.removed_node_ids[0] == "n5"
 
 
-def test_a_swarm_from_before_there_was_gossip_has_nothing_to_distrust() -> None:
+def test_a_swarm_without_gossip_keys_marks_no_key_as_compromised() -> None:
     cluster = Cluster()
     remember_removed(cluster, "n1")
     assert not cluster.gossip_keys.distrusted_id

@@ -1,4 +1,4 @@
-"""What a handler sends reaches its caller whole, whatever becomes of the handler meanwhile."""
+"""Cancellation never truncates a response, and never looks like the end of a request stream."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.manager.stopped_clock import settle
 
 
 class SlowContext:
-    """A gRPC context whose caller takes a message when the test says so."""
+    """A gRPC context whose writes block until the test releases them."""
 
     def __init__(self) -> None:
         self.may_go = asyncio.Event()
@@ -30,7 +30,7 @@ async def test_a_call_does_not_end_in_the_middle_of_a_message() -> None:
     await settle()
     sending.cancel()
     await settle()
-    assert not sending.done(), "gRPC could not say how the call has ended"
+    assert not sending.done(), "gRPC could not send the final status"
     context.may_go.set()
     with pytest.raises(asyncio.CancelledError):
         await sending

@@ -1,4 +1,4 @@
-"""Writes are agreed on together where they may be, and leave what they would leave one by one."""
+"""Independent writes commit concurrently, with the same result as running them serially."""
 
 import asyncio
 import itertools
@@ -21,7 +21,7 @@ NUMBERS = itertools.count()
 
 
 def create(name: str) -> Decide:
-    """Make a config, unless there is one of its name."""
+    """Create a config, or raise AlreadyExists."""
 
     def decide(tx: Editor) -> None:
         if tx.view.configs.by("name", name):
@@ -44,7 +44,7 @@ def drop(name: str) -> Decide:
 
 
 def count() -> Decide:
-    """Make a config that says how many there were."""
+    """Create a config whose name contains the current number of configs."""
     return lambda tx: create(f"{len(tx.view.configs)} and one")(tx)
 
 
@@ -54,7 +54,7 @@ async def new_seat() -> tuple[Seat, FakeQuorum]:
 
 
 async def ask(seat: Seat, quorum: FakeQuorum, *decisions: Decide) -> tuple[int, list[str]]:
-    """Ask for all at once; return how many were proposed together, and what became of each."""
+    """Start all writes at once. Return how many were proposed together, and each outcome."""
     proposed = quorum.proposals
     quorum.proposing = asyncio.Event()
     writes = [asyncio.create_task(seat.write(decide)) for decide in decisions]
@@ -70,7 +70,7 @@ def names(seat: Seat) -> list[str]:
     return sorted(config.spec.name for config in seat.store.view.configs)
 
 
-async def test_writes_that_do_not_meet_are_proposed_together() -> None:
+async def test_independent_writes_are_proposed_together() -> None:
     seat, quorum = await new_seat()
     assert await ask(seat, quorum, create("a"), create("b"), create("c")) == (3, ["NoneType"] * 3)
     assert names(seat) == ["a", "b", "c"]
@@ -87,7 +87,7 @@ async def test_writes_that_do_not_meet_are_proposed_together() -> None:
     ],
     ids=["a free name", "a name that appears", "a row", "a row and its table", "a table"],
 )
-async def test_who_reads_what_is_being_changed_waits(
+async def test_a_write_waits_for_a_pending_write_to_what_it_reads(
     first: Decide, second: Decide, left: list[str]
 ) -> None:
     seat, quorum = await new_seat()
@@ -96,7 +96,7 @@ async def test_who_reads_what_is_being_changed_waits(
     assert (together, names(seat)) == (1, left)
 
 
-async def test_a_write_that_failed_is_waited_for_no_longer() -> None:
+async def test_a_failed_write_does_not_block_later_writes() -> None:
     seat, quorum = await new_seat()
     quorum.failing = True
     with pytest.raises(OutcomeUnknown):
@@ -115,7 +115,7 @@ DECISIONS = st.one_of(
 
 
 @given(decisions=st.lists(DECISIONS, max_size=8))
-def test_together_they_leave_what_they_leave_one_by_one(decisions: list[Decide]) -> None:
+def test_concurrent_writes_are_serializable(decisions: list[Decide]) -> None:
     async def outcome(*, together: bool) -> tuple[list[str], list[str]]:
         seat, quorum = await new_seat()
         if together:

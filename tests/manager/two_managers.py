@@ -1,4 +1,4 @@
-"""Managers behind real gRPC servers on loopback, agreeing through a fake quorum."""
+"""Two managers behind real gRPC servers on loopback, sharing a fake quorum."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ SETTINGS = ManagerSettings(leader_wait_s=1.0, diff_delay_s=0.001, quorum_check_s
 
 
 class Loopback:
-    """Implements `seams.Transport` without certificates: callers say who they are."""
+    """Implements `Transport` without certificates: callers state their identity in metadata."""
 
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
@@ -48,7 +48,7 @@ class Loopback:
         return grpc.aio.insecure_channel(address, interceptors=_says(f"manager:{self._node_id}"))
 
     async def serve(self, address: str, register: Callable[[Any], None]) -> RpcServer:
-        raise AssertionError("the tests serve by themselves")
+        raise AssertionError("the tests start their own servers")
 
 
 class _Says(grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]
@@ -77,7 +77,7 @@ def _marked(details: Any, who: str) -> Any:
 
 
 def control(channel: grpc.aio.Channel) -> Any:
-    """Return the client's stub; its calls are what grpc.aio makes of it at run time."""
+    """Return the Control stub, typed as Any because grpc.aio builds its methods at run time."""
     return ControlStub(channel)
 
 
@@ -86,7 +86,7 @@ def dispatcher(channel: grpc.aio.Channel) -> Any:
 
 
 def _who_calls(context: Context) -> Peer:
-    """Believe metadata: "manager:m2", "worker:w1", "account:a1"; without any he is local."""
+    """Read the caller from metadata: "manager:m2", "worker:w1" or "account:a1". Default: local."""
     metadata: Any = context.invocation_metadata() or ()
     said = dict(metadata).get("who", "")
     if not said:
@@ -98,7 +98,7 @@ def _who_calls(context: Context) -> Peer:
 
 
 class Managers:
-    """m1 and m2; m1 leads."""
+    """Managers m1 and m2, with m1 as the leader."""
 
     def __init__(self, audit_dir: Path | None = None) -> None:
         self.audit_logs = {one: AuditLog(audit_dir / one) for one in ("m1", "m2") if audit_dir}

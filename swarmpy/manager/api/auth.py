@@ -225,7 +225,7 @@ def _find_credential(
         account = view.accounts.find(subject.node_id)
         if account is None:
             raise NotFound(
-                "this certificate belongs to no account of this swarm",
+                "this certificate does not belong to an account of this swarm",
                 remedy="a deleted account needs no revocation; for a node: swarmpy node rm",
             )
         record = _record_of(certificate)

@@ -378,12 +378,7 @@ class JoinServer:
         entry.credential = printable(request.token_id)
         conclude(entry, error)
         if error is not None:
-            # TokenExpiryController KEPT_MS EXPIRED_TOKEN_RETENTION_MS FailedJoins JoinRateLimiter
-            # FailedJoins.note record_failure FAILURES_ALLOWED MAX_FAILURES FAILURES_FORGOTTEN_S
-            # FAILURE_WINDOW_S HOSTS_REMEMBERED MAX_TRACKED_HOSTS AtHome StoreLoopRunner here
-            # run_inline *(at_home) on_store_loop *._at_home _on_store_loop *._failed _rate_limiter
-            # JoinServer._answer _respond *(answer) response *(forget_at_ms) delete_at_ms sign
-            # sign_node_certificate *(work) coroutine
+            # Unauthenticated clients can cause these, and denials are rotated separately.
             entry.outcome = AUDIT_OUTCOME_DENIED
         self._seat.record(entry)
 

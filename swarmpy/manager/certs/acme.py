@@ -99,9 +99,8 @@ class AcmeAccount:
         with self._connected() as client:
             for body, response in order.proofs:
                 client.answer_challenge(body, response)
-            # _format_error _offered _select_challenge *(wish) registration *(known) conflict
-            # *(wanted) preferred
-            deadline = dt.datetime.fromtimestamp(now_s + ORDER_TIMEOUT_S)
+            # The library compares the deadline with naive local times.
+            deadline = dt.datetime.fromtimestamp(now_s + ORDER_TIMEOUT_S)  # noqa: DTZ006
             done = client.poll_and_finalize(order.resource, deadline)
             return str(done.fullchain_pem).encode()
 

@@ -1,4 +1,4 @@
-"""The swarm as a whole: autolock, its key, and its backup."""
+"""Cluster settings, autolock, the unlock key and backups."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from swarmpy.testing import builders
 from tests.manager.one_manager import Sent, leading_seat, new_store, put
 
 
-async def test_autolock_makes_a_key_and_turning_it_off_forgets_it() -> None:
+async def test_autolock_creates_a_key_and_disabling_it_deletes_the_key() -> None:
     seat = await leading_seat()
     clusters = Clusters(seat)
     assert (await clusters.get_unlock_key(GetUnlockKeyRequest())).key == ""
     await clusters.update_cluster(UpdateClusterRequest())
-    assert not seat.store.view.cluster.spec.autolock, "what is not said is not changed"
+    assert not seat.store.view.cluster.spec.autolock, "unset fields are not changed"
     changed = await clusters.update_cluster(UpdateClusterRequest(autolock=True))
     assert changed.spec.autolock
     key = (await clusters.get_unlock_key(GetUnlockKeyRequest())).key
@@ -38,7 +38,7 @@ async def test_autolock_makes_a_key_and_turning_it_off_forgets_it() -> None:
     assert seat.store.view.cluster.unlock_key == b""
 
 
-async def test_the_strategy_is_changed_where_it_is_given_and_known() -> None:
+async def test_the_strategy_changes_only_when_set_and_valid() -> None:
     clusters = Clusters(await leading_seat())
     request = UpdateClusterRequest(settings=ClusterSpec(strategy=PLACEMENT_STRATEGY_BINPACK))
     assert (await clusters.update_cluster(request)).spec.strategy == PLACEMENT_STRATEGY_BINPACK
@@ -48,7 +48,7 @@ async def test_the_strategy_is_changed_where_it_is_given_and_known() -> None:
         await clusters.update_cluster(UpdateClusterRequest(settings=ClusterSpec(strategy=9)))  # type: ignore[arg-type]
 
 
-async def test_rotating_makes_another_key_while_autolock_is_on() -> None:
+async def test_rotation_replaces_the_key_and_requires_autolock() -> None:
     seat = await leading_seat()
     clusters = Clusters(seat)
     with pytest.raises(WrongState, match="autolock is off"):
@@ -60,7 +60,7 @@ async def test_rotating_makes_another_key_while_autolock_is_on() -> None:
     assert (await clusters.get_unlock_key(GetUnlockKeyRequest())).key == new
 
 
-async def test_a_key_that_was_brought_is_taken_and_what_is_none_refused() -> None:
+async def test_a_supplied_key_is_used_and_an_invalid_one_is_rejected() -> None:
     seat = await leading_seat()
     clusters = Clusters(seat)
     mine, next_one = (UNLOCK_KEY.shown(letter * 32) for letter in (b"1", b"2"))
@@ -73,7 +73,7 @@ async def test_a_key_that_was_brought_is_taken_and_what_is_none_refused() -> Non
     assert seat.store.view.cluster.unlock_key == b"2" * 32
 
 
-async def test_no_answer_but_its_own_has_the_unlock_key() -> None:
+async def test_cluster_responses_omit_the_unlock_key() -> None:
     seat = await leading_seat()
     clusters = Clusters(seat)
     answers = [
@@ -85,7 +85,7 @@ async def test_no_answer_but_its_own_has_the_unlock_key() -> None:
     assert not any(key in answer.SerializeToString() for answer in answers)
 
 
-async def test_a_backup_is_the_whole_state_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_backup_streams_the_whole_state_in_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarmpy.manager.api.cluster.CHUNK_BYTES", 100)
     seat = await leading_seat()
     await put(seat.store, nodes=[builders.node("w1"), builders.node("w2")])
@@ -99,7 +99,7 @@ async def test_a_backup_is_the_whole_state_in_pieces(monkeypatch: pytest.MonkeyP
     assert content.index == seat.store.index
 
 
-async def test_gossips_pace_is_the_swarms_and_one_that_there_is_not_is_refused() -> None:
+async def test_the_gossip_profile_can_be_set_and_is_validated() -> None:
     seat = await leading_seat()
     clusters = Clusters(seat)
     assert seat.store.view.cluster.spec.gossip_profile == "default"

@@ -1,4 +1,4 @@
-"""A deployment looks at the files it is about, not at all that the swarm holds."""
+"""A deployment loads only the configs and secrets that are relevant to it."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ VIEW = view_of(
         "every revision of a name in the manifest",
         "a name without revisions",
         "a name that a service refers to",
-        "and every revision of it, of whichever stack",
+        "all revisions of that name, in any stack",
         "one revision that a service refers to",
         "an id that a service refers to",
-        "what is not there",
+        "a missing config",
     ],
 )
-def test_these_rows_are_concerned(
+def test_only_relevant_configs_are_returned(
     names: tuple[str, ...], services: tuple[ServiceSpec, ...], stack_id: str, found: str
 ) -> None:
     rows = concerned(VIEW.configs, names, services, stack_id)

@@ -1,4 +1,4 @@
-"""Cron jobs are made, changed, run and removed as people ask."""
+"""Creating, updating, running and removing cron jobs."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ async def updated(seat: Seat, spec: CronJobSpec, version: int = 0) -> CronJob:
     return await CronJobs(seat).update_cron_job(request)
 
 
-async def test_times_before_it_was_made_do_not_count() -> None:
+async def test_times_before_creation_are_ignored() -> None:
     seat = await leading_seat()
     assert (await created(seat)).considered_until_ms == seat.now_ms
     with pytest.raises(AlreadyExists):
         await created(seat)
 
 
-async def test_what_is_faulty_is_not_stored() -> None:
+async def test_an_invalid_cron_job_is_not_stored() -> None:
     seat = await leading_seat()
     with pytest.raises(InvalidInput, match="schedule: is 'soon'"):
         await created(seat, cron_job_spec(schedule="soon"))
@@ -53,7 +53,7 @@ async def test_what_is_faulty_is_not_stored() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "begins_anew"),
+    ("change", "restarts"),
     [
         ({"schedule": "@daily"}, True),
         ({"time_zone": "Asia/Tokyo"}, True),
@@ -62,8 +62,8 @@ async def test_what_is_faulty_is_not_stored() -> None:
     ],
     ids=str,
 )
-async def test_what_changes_its_times_makes_it_begin_anew(
-    change: dict[str, object], begins_anew: bool
+async def test_a_timing_change_restarts_the_schedule(
+    change: dict[str, object], restarts: bool
 ) -> None:
     seat = await leading_seat()
     row = await created(seat)
@@ -72,10 +72,10 @@ async def test_what_changes_its_times_makes_it_begin_anew(
             edited.considered_until_ms = 1
     spec = cron_job_spec()
     spec.MergeFrom(CronJobSpec(**change))  # type: ignore[arg-type]
-    assert (await updated(seat, spec)).considered_until_ms == (seat.now_ms if begins_anew else 1)
+    assert (await updated(seat, spec)).considered_until_ms == (seat.now_ms if restarts else 1)
 
 
-async def test_a_change_of_what_changed_meanwhile_is_a_conflict() -> None:
+async def test_an_update_with_a_stale_version_conflicts() -> None:
     seat = await leading_seat()
     row = await created(seat)
     await updated(seat, cron_job_spec(schedule="@daily"), row.version)
@@ -83,7 +83,7 @@ async def test_a_change_of_what_changed_meanwhile_is_a_conflict() -> None:
         await updated(seat, cron_job_spec(schedule="@hourly"), row.version)
 
 
-async def test_a_run_can_be_asked_for_whatever_the_schedule_says() -> None:
+async def test_a_run_can_be_started_regardless_of_the_schedule() -> None:
     seat = await leading_seat()
     row = await created(seat)
     run = await CronJobs(seat).run_cron_job(RunCronJobRequest(cron_job="nightly"))
@@ -97,7 +97,7 @@ async def test_a_run_can_be_asked_for_whatever_the_schedule_says() -> None:
     assert summary.next_ms > seat.now_ms
 
 
-async def test_a_cron_job_that_is_being_removed_runs_no_more_and_may_be_removed_again() -> None:
+async def test_removal_is_idempotent_and_prevents_new_runs() -> None:
     seat = await leading_seat()
     row = await created(seat)
     for _ in range(2):
@@ -107,7 +107,7 @@ async def test_a_cron_job_that_is_being_removed_runs_no_more_and_may_be_removed_
         await CronJobs(seat).run_cron_job(RunCronJobRequest(cron_job="nightly"))
 
 
-async def test_a_file_that_its_runs_read_is_in_use() -> None:
+async def test_a_config_that_a_cron_job_references_is_in_use() -> None:
     seat = await leading_seat()
     config = ConfigSpec(name="motd", data=b"hello")
     await Configs(seat).create_config(CreateConfigRequest(spec=config))
@@ -118,7 +118,7 @@ async def test_a_file_that_its_runs_read_is_in_use() -> None:
         await Configs(seat).remove_config(RemoveConfigRequest(config="motd"))
 
 
-async def test_a_run_has_no_volume_of_a_slot() -> None:
+async def test_a_cron_job_cannot_mount_a_per_slot_volume() -> None:
     seat = await leading_seat()
     row = Volume(id="v", spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_SLOT))
     await put(seat.store, volumes=[row])

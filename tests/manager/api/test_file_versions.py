@@ -1,4 +1,4 @@
-"""A change of a config or secret is another version, and who follows it gets it."""
+"""Updating a config or secret creates a version, and workloads that follow it are updated."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def serve(seat: Seat, service: str = "web", /, **reference: object) -> Ser
 
 
 def meant(seat: Seat, name: str = "web") -> str:
-    """Return the stored name of the version that a service means."""
+    """Return the stored name of the version that a service references."""
     (row,) = seat.store.view.services.by("name", name)
     config = seat.store.view.configs.find(row.spec.task.containers[0].configs[0].id)
     return "" if config is None else config.spec.name
@@ -62,7 +62,7 @@ def stored(seat: Seat) -> list[str]:
     return [row.spec.name for row in seat.store.view.configs]
 
 
-async def test_an_update_is_another_version_and_the_same_content_is_none() -> None:
+async def test_an_update_creates_a_version_only_if_the_content_changes() -> None:
     seat = await leading_seat()
     await create(seat)
     assert (await update(seat)).spec.name == "motd.2"
@@ -72,7 +72,7 @@ async def test_an_update_is_another_version_and_the_same_content_is_none() -> No
     assert newest.spec.data == b"2"
 
 
-async def test_a_service_that_follows_rolls_and_remembers_why() -> None:
+async def test_a_following_service_is_updated_and_records_the_reason() -> None:
     seat = await leading_seat()
     await create(seat)
     before = await serve(seat)
@@ -100,7 +100,7 @@ async def test_a_service_that_is_pinned_or_changes_in_place_does_not_roll(
     assert seat.store.view.services.get(before.id) == before
 
 
-async def test_a_job_keeps_what_it_began_with_and_the_next_run_of_a_cron_job_does_not() -> None:
+async def test_a_job_keeps_its_version_and_a_cron_job_gets_the_new_one() -> None:
     seat = await leading_seat()
     await create(seat)
     reference = FileReference(name="motd", target="/etc/motd")
@@ -119,7 +119,7 @@ async def test_a_job_keeps_what_it_began_with_and_the_next_run_of_a_cron_job_doe
 
 
 @pytest.mark.parametrize("on_change", [0, FILE_CHANGE_LIVE], ids=["roll", "live"])
-async def test_a_version_without_a_key_that_is_named_is_refused(on_change: int) -> None:
+async def test_a_version_that_lacks_a_referenced_key_is_rejected(on_change: int) -> None:
     seat = await leading_seat()
     await create(seat, a=b"1")
     await serve(seat, key="a", target="/etc/app/a", on_change=on_change)
@@ -128,27 +128,27 @@ async def test_a_version_without_a_key_that_is_named_is_refused(on_change: int) 
     assert stored(seat) == ["motd"]
 
 
-async def test_an_unknown_key_is_refused_with_those_there_are() -> None:
+async def test_the_error_for_an_unknown_key_lists_the_available_keys() -> None:
     seat = await leading_seat()
     await create(seat, a=b"1", b=b"2")
     with pytest.raises(InvalidInput, match="config 'motd' has no key 'c'; its keys: a, b"):
         await serve(seat, key="c")
 
 
-async def test_a_name_is_taken_as_long_as_a_version_is_there() -> None:
+async def test_a_name_is_taken_while_any_version_exists() -> None:
     seat = await leading_seat()
     await create(seat)
     await update(seat)
     await OutdatedFiles(seat).look()
     assert stored(seat) == ["motd.2"]
-    with pytest.raises(AlreadyExists, match="a config named 'motd' exists already"):
+    with pytest.raises(AlreadyExists, match="a config named 'motd' already exists"):
         await create(seat)
     assert (await update(seat, data=b"3")).spec.name == "motd.3"
     await serve(seat)
     assert meant(seat) == "motd.3"
 
 
-async def test_what_nothing_refers_to_goes_and_everything_else_stays() -> None:
+async def test_only_unreferenced_versions_are_deleted() -> None:
     seat = await leading_seat()
     await create(seat)
     service = await serve(seat)
@@ -175,7 +175,7 @@ async def test_what_nothing_refers_to_goes_and_everything_else_stays() -> None:
     assert stored(seat) == ["motd", "motd.3"], "one is pinned, one is the newest"
 
 
-async def test_all_versions_go_together_unless_one_is_used() -> None:
+async def test_removal_deletes_all_versions_unless_one_is_in_use() -> None:
     seat = await leading_seat()
     await create(seat)
     await serve(seat, on_change=FILE_CHANGE_LIVE)
@@ -193,7 +193,7 @@ async def test_a_stacks_config_is_changed_by_its_manifest_and_others_follow_it()
     stack = StackSpec(name="shop", configs=[ConfigSpec(name="shop_page", data=b"1")])
     stack.services.append(builders.service_spec("shop_web"))
     await Stacks(seat).deploy_stack(DeployStackRequest(spec=stack))
-    with pytest.raises(InUse, match="its manifest says what is in it"):
+    with pytest.raises(InUse, match="whose manifest defines its content"):
         await update(seat, "shop_page")
     spec = builders.service_spec("other")
     spec.task.containers[0].configs.append(FileReference(name="shop_page", target="/p"))
@@ -204,7 +204,7 @@ async def test_a_stacks_config_is_changed_by_its_manifest_and_others_follow_it()
     assert meant(seat, "other") == "shop_page.2"
 
 
-async def test_a_deployment_that_changes_more_than_a_config_loses_none_of_it() -> None:
+async def test_a_deployment_that_changes_a_config_and_an_image_is_one_update() -> None:
     seat = await leading_seat()
     stack = StackSpec(name="shop", configs=[ConfigSpec(name="shop_page", data=b"1")])
     web = builders.service_spec("shop_web")
@@ -220,13 +220,13 @@ async def test_a_deployment_that_changes_more_than_a_config_loses_none_of_it() -
     assert row.spec_version == 2, "it is one update"
 
 
-async def test_what_is_not_there_has_no_next_version() -> None:
+async def test_a_missing_config_cannot_be_updated() -> None:
     seat = await leading_seat()
     with pytest.raises(NotFound, match="no config is named 'motd'"):
         await update(seat)
 
 
-async def test_a_secrets_answers_say_how_long_it_is_and_never_what() -> None:
+async def test_secret_responses_contain_sizes_but_no_data() -> None:
     seat = await leading_seat()
     secrets = Secrets(seat)
     spec = SecretSpec(name="key", entries={"user": b"canary", "password": b"canary-2"})
@@ -243,7 +243,7 @@ async def create_all(seat: Seat, *names: str) -> list[str]:
     return (await Configs(seat).batch_create_configs(request)).ids[:]
 
 
-async def test_many_are_made_in_one_commit() -> None:
+async def test_a_batch_is_created_in_one_commit() -> None:
     seat = await leading_seat()
     specs = [SecretSpec(name=name, data=b"hush") for name in "cab"]
     made = await Secrets(seat).batch_create_secrets(BatchCreateSecretsRequest(specs=specs))
@@ -253,21 +253,21 @@ async def test_many_are_made_in_one_commit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("others", "error", "words"),
+    ("others", "error", "message"),
     [
-        (["motd"], AlreadyExists, "named 'motd' exists"),
-        (["motd.2"], AlreadyExists, "named 'motd.2' exists"),
+        (["motd"], AlreadyExists, "named 'motd' already exists"),
+        (["motd.2"], AlreadyExists, "named 'motd.2' already exists"),
         (["new"], InvalidInput, "'new' is there twice"),
         (["no name"], InvalidInput, r"specs\[1\].name"),
         ([f"n{number}" for number in range(1000)], InvalidInput, "are 1001, expected at most 1000"),
     ],
 )
-async def test_of_many_none_is_made_if_one_cannot_be(
-    others: list[str], error: type[Exception], words: str
+async def test_a_batch_with_one_invalid_spec_creates_nothing(
+    others: list[str], error: type[Exception], message: str
 ) -> None:
     seat = await leading_seat()
     await create(seat)
     await update(seat)
-    with pytest.raises(error, match=words):
+    with pytest.raises(error, match=message):
         await create_all(seat, "new", *others)
     assert stored(seat) == ["motd", "motd.2"]

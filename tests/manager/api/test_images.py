@@ -65,7 +65,7 @@ def test_each_image_gets_a_digest_or_an_error_within_the_time_limit():
         assert dict(response.digests) == {"r.test/a:1": D2}
         assert dict(response.errors) == {
             "missing": "manifest unknown",
-            "silent": "no answer within 10 s",
+            "silent": "no response within 10 s",
         }
         assert seat.images.logins == {"r.test/a:1": "me", "missing": "", "silent": ""}
 
@@ -88,7 +88,7 @@ async def test_malformed_names_and_digests_are_refused():
         await updated(seat, spec("app"), app="latest")
 
 
-async def test_a_lookup_needs_the_right_to_update_the_service():
+async def test_a_lookup_needs_permission_to_update_the_service():
     seat = await leading_seat()
     await created(seat, spec("app"))
     [need] = needs_of(seat.store.view, "ResolveImages", api.ResolveImagesRequest(service="web"))
@@ -124,7 +124,7 @@ async def test_which_digests_an_update_without_a_lookup_keeps(source, policy, ch
     assert dict(digests_for(await updated(seat, wanted))) == ({"app": D1} if kept else {})
 
 
-async def test_the_digest_that_runs_already_makes_no_new_version():
+async def test_an_update_to_the_running_digest_creates_no_version():
     seat = await leading_seat()
     await report(seat, await created(seat, spec("app")), "t1", D1)
     assert (await updated(seat, spec("app"), app=D1)).spec_version == 1

@@ -1,4 +1,4 @@
-"""Load balancers are made, changed and removed, and say who is behind them."""
+"""Creating, updating and removing load balancers, and reporting their backends."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def front(*ports: BalancedPort, **selector: str) -> LoadBalancerSpec:
 
 
 async def seat_with_tasks() -> Seat:
-    """Return a seat with a ready task in stack k1 and one in none, both of app=web."""
+    """Return a context with two ready app=web tasks: one in stack k1 and one in no stack."""
     seat = await leading_seat()
     services, tasks = [], []
     for name, stack_id in (("alone", ""), ("shop_web", "k1")):
@@ -43,7 +43,7 @@ async def seat_with_tasks() -> Seat:
     return seat
 
 
-async def test_it_counts_the_tasks_behind_it_or_says_why_there_are_none() -> None:
+async def test_the_summary_counts_backends_or_explains_why_there_are_none() -> None:
     api = LoadBalancers(await seat_with_tasks())
     await api.create_load_balancer(CreateLoadBalancerRequest(spec=front()))
     found = await api.get_load_balancer(GetLoadBalancerRequest(load_balancer="front"))
@@ -56,7 +56,7 @@ async def test_it_counts_the_tasks_behind_it_or_says_why_there_are_none() -> Non
         await api.update_load_balancer(changed)
 
 
-async def test_that_of_a_stack_leads_to_its_own_tasks_only() -> None:
+async def test_a_stacks_load_balancer_selects_only_that_stacks_tasks() -> None:
     seat = await seat_with_tasks()
     row = await LoadBalancers(seat).create_load_balancer(CreateLoadBalancerRequest(spec=front()))
     async with seat.store.update() as tx:
@@ -66,7 +66,7 @@ async def test_that_of_a_stack_leads_to_its_own_tasks_only() -> None:
     assert (await LoadBalancers(seat).get_load_balancer(request)).tasks_ready == 1
 
 
-async def test_names_are_there_once_and_what_is_removed_is_gone() -> None:
+async def test_names_are_unique_and_a_load_balancer_can_be_removed() -> None:
     api = LoadBalancers(await leading_seat())
     await api.create_load_balancer(CreateLoadBalancerRequest(spec=front()))
     with pytest.raises(AlreadyExists, match="a load balancer named 'front'"):
@@ -77,7 +77,7 @@ async def test_names_are_there_once_and_what_is_removed_is_gone() -> None:
     assert caught.value.remedy == "swarmpy balancer ls"
 
 
-async def test_a_network_that_is_not_there_is_named() -> None:
+async def test_an_unknown_network_is_rejected() -> None:
     spec = front()
     spec.networks.add(network="nowhere")
     with pytest.raises(NotFound, match="no network is named 'nowhere'"):
@@ -112,7 +112,7 @@ async def test_a_network_that_is_not_there_is_named() -> None:
         "weight-101",
     ],
 )
-async def test_what_cannot_be_is_refused(spec: LoadBalancerSpec, expected: str) -> None:
+async def test_an_invalid_spec_is_rejected(spec: LoadBalancerSpec, expected: str) -> None:
     with pytest.raises(InvalidInput, match=expected):
         await LoadBalancers(await leading_seat()).create_load_balancer(
             CreateLoadBalancerRequest(spec=spec)

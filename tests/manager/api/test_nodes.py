@@ -1,4 +1,4 @@
-"""Nodes and tasks are found by what people call them, and changed only where asked."""
+"""Looking up, listing and updating nodes and tasks; explanations, events and networks."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def seat_with_tasks() -> Seat:
     return seat
 
 
-async def test_only_what_is_set_is_changed() -> None:
+async def test_an_update_changes_only_the_fields_that_are_set() -> None:
     seat = await seat_with_tasks()
     nodes = nodes_of(seat)
     node = await nodes.update_node(UpdateNodeRequest(node="w1", labels_add={"disk": "ssd"}))
@@ -77,7 +77,7 @@ async def test_only_what_is_set_is_changed() -> None:
         await nodes.update_node(UpdateNodeRequest(node="w1", labels_add={"": "x"}))
 
 
-async def test_a_taint_is_put_on_once_and_remembers_since_when() -> None:
+async def test_a_taint_is_added_once_with_a_timestamp() -> None:
     seat = await seat_with_tasks()
     nodes = nodes_of(seat)
     mine = Taint(key="dedicated", value="db", effect=TAINT_EFFECT_NO_EXECUTE)
@@ -89,7 +89,7 @@ async def test_a_taint_is_put_on_once_and_remembers_since_when() -> None:
     assert not (await nodes.update_node(request)).spec.taints
 
 
-async def test_a_list_of_nodes_says_who_leads_and_who_answers() -> None:
+async def test_the_node_list_includes_the_leader_and_reachable_managers() -> None:
     listed = await nodes_of(await seat_with_tasks()).list_nodes(ListNodesRequest())
     assert {node.id for node in listed.nodes} == {"m1", "w1", "w2"}
     assert (listed.leader_id, list(listed.manager_ids_reachable)) == ("m1", ["m1"])
@@ -111,7 +111,7 @@ async def test_a_node_is_found_by_id_hostname_or_prefix() -> None:
         find_node(view, "three")
 
 
-async def test_a_slot_names_the_task_that_has_it_now() -> None:
+async def test_a_slot_resolves_to_its_current_task() -> None:
     view = (await seat_with_tasks()).store.view
     assert find_task(view, "web.1").id == "new"
     assert find_task(view, "old").id == "old"
@@ -119,7 +119,7 @@ async def test_a_slot_names_the_task_that_has_it_now() -> None:
         find_task(view, "web.7")
     assert isinstance(find_target(view, "web"), Service)
     assert isinstance(find_target(view, "web.1"), Task)
-    with pytest.raises(NotFound, match="no service and no task"):
+    with pytest.raises(NotFound, match="no service or task"):
         find_target(view, "missing")
 
 
@@ -131,24 +131,26 @@ async def test_a_slot_names_the_task_that_has_it_now() -> None:
         pytest.param(ListTasksRequest(service="web", all=True), {"old", "new"}, id="of a service"),
         pytest.param(ListTasksRequest(node="w1", all=True), {"old", "db"}, id="on a node"),
         pytest.param(ListTasksRequest(stack="shop"), {"db"}, id="of a stack"),
-        pytest.param(ListTasksRequest(service="web", node="w1"), set(), id="all must fit"),
+        pytest.param(
+            ListTasksRequest(service="web", node="w1"), set(), id="all filters must match"
+        ),
     ],
 )
-async def test_tasks_are_listed_by_what_they_belong_to(
+async def test_tasks_are_filtered_by_service_node_and_stack(
     request_: ListTasksRequest, expected: set[str]
 ) -> None:
     listed = await Tasks(await seat_with_tasks()).list_tasks(request_)
     assert {task.id for task in listed.tasks} == expected
 
 
-async def test_a_task_that_waits_for_its_next_try_is_listed() -> None:
+async def test_a_task_that_awaits_a_restart_is_listed() -> None:
     seat = await seat_with_tasks()
     await put(seat.store, tasks=[builders.task("none", of=WEB, state=TASK_STATE_REJECTED)])
     listed = await Tasks(seat).list_tasks(ListTasksRequest(service="web"))
     assert {task.id for task in listed.tasks} == {"new", "none"}
 
 
-async def test_explain_says_why_a_task_has_no_node() -> None:
+async def test_explain_reports_why_a_task_is_unschedulable() -> None:
     seat = await seat_with_tasks()
     spec = builders.service_spec(
         "gpu", task=builders.task_spec(constraints=["node.labels.gpu==yes"])

@@ -1,4 +1,4 @@
-"""Objects of several stacks are made, changed and removed together, and nothing else is."""
+"""Objects of several stacks are applied and deleted atomically, and other objects are unchanged."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def service(seat: Seat, name: str) -> ServiceSpec:
     return row.spec
 
 
-async def test_objects_of_several_stacks_are_made_in_one_transaction() -> None:
+async def test_objects_of_several_stacks_are_created_in_one_transaction() -> None:
     seat = await leading_seat()
     before = seat.store.index
     changes = await apply(
@@ -89,7 +89,7 @@ async def test_objects_of_several_stacks_are_made_in_one_transaction() -> None:
     assert [row.spec.name for row in seat.store.view.networks] == ["pods"]
 
 
-async def test_what_is_not_named_stays_and_can_be_referred_to() -> None:
+async def test_objects_outside_the_request_are_kept_and_can_be_referenced() -> None:
     seat = await leading_seat()
     await apply(seat, StackSpec(name="shop", configs=[ConfigSpec(name="shop_conf", data=b"1")]))
     assert await apply(seat, StackSpec(name="shop", services=[web(conf=True)])) == {
@@ -105,7 +105,7 @@ async def test_what_is_not_named_stays_and_can_be_referred_to() -> None:
     assert len(seat.store.view.configs) == len(seat.store.view.load_balancers) == 1
 
 
-async def test_another_content_of_a_config_rolls_the_services_that_were_not_named() -> None:
+async def test_a_config_change_updates_services_outside_the_request() -> None:
     seat = await leading_seat()
     conf = ConfigSpec(name="shop_conf", data=b"1")
     await apply(seat, StackSpec(name="shop", services=[web(conf=True)], configs=[conf]))
@@ -121,12 +121,14 @@ async def test_another_content_of_a_config_rolls_the_services_that_were_not_name
     ("mode", "error", "message"),
     [
         pytest.param(
-            APPLY_MODE_CREATE, AlreadyExists, "service 'shop_web' exists already", id="create"
+            APPLY_MODE_CREATE, AlreadyExists, "service 'shop_web' already exists", id="create"
         ),
-        pytest.param(APPLY_MODE_REPLACE, NotFound, "there is no service 'blog_web'", id="replace"),
+        pytest.param(
+            APPLY_MODE_REPLACE, NotFound, "service 'blog_web' does not exist", id="replace"
+        ),
     ],
 )
-async def test_a_mode_refuses_all_when_one_does_not_fit(
+async def test_a_mode_violation_rejects_the_whole_request(
     mode: Any, error: type[Exception], message: str
 ) -> None:
     seat = await leading_seat()
@@ -142,7 +144,7 @@ async def test_a_mode_refuses_all_when_one_does_not_fit(
     assert seat.store.index == before
 
 
-async def test_a_dry_run_says_what_would_change_and_changes_nothing() -> None:
+async def test_a_dry_run_reports_changes_without_applying_them() -> None:
     seat = await leading_seat()
     before = seat.store.index
     stack = StackSpec(name="shop", services=[web()])
@@ -150,7 +152,7 @@ async def test_a_dry_run_says_what_would_change_and_changes_nothing() -> None:
     assert seat.store.index == before
 
 
-async def test_what_is_said_of_a_service_apart_stays_when_it_is_applied_again() -> None:
+async def test_autoscalers_and_budgets_survive_reapplying_their_service() -> None:
     seat = await leading_seat()
     stack = StackSpec(name="shop", services=[web()])
     care = [
@@ -174,7 +176,7 @@ async def test_what_is_said_of_a_service_apart_stays_when_it_is_applied_again() 
     assert set((await apply(seat, stack, care=care)).values()) == {"unchanged"}
 
 
-async def test_a_service_whose_manifest_gives_no_size_keeps_its_own() -> None:
+async def test_a_service_applied_without_replicas_keeps_its_count() -> None:
     seat = await leading_seat()
     await apply(seat, StackSpec(name="shop", services=[web(replicas=7)]))
     await apply(seat, StackSpec(name="shop", services=[web()]), unsized=["shop_web"])
@@ -183,7 +185,7 @@ async def test_a_service_whose_manifest_gives_no_size_keeps_its_own() -> None:
     assert service(seat, "shop_web").replicated.replicas == 2
 
 
-async def test_a_stack_is_an_object_itself_where_it_is_declared() -> None:
+async def test_a_declared_stack_is_applied_as_an_object() -> None:
     seat = await leading_seat()
     stack = StackSpec(name="shop", labels={"tier": "front"})
     assert await apply(seat, stack, declared=["shop"]) == {"stack shop": "created"}
@@ -192,7 +194,7 @@ async def test_a_stack_is_an_object_itself_where_it_is_declared() -> None:
     assert seat.store.view.stacks.resolve("shop").labels["tier"] == "front"
 
 
-async def test_only_what_is_named_is_removed() -> None:
+async def test_only_the_named_objects_are_removed() -> None:
     seat = await leading_seat()
     spec = StackSpec(
         name="shop",
@@ -201,7 +203,7 @@ async def test_only_what_is_named_is_removed() -> None:
         load_balancers=[LoadBalancerSpec(name="shop_web")],
     )
     await apply(seat, spec)
-    with pytest.raises(InUse, match="config 'shop_conf' is used by a service that stays"):
+    with pytest.raises(InUse, match="config 'shop_conf' is still used by a service"):
         await delete(seat, "config shop_conf")
     assert await delete(
         seat, "service shop_web", "config shop_conf", "load balancer shop_web", "service shop_x"
@@ -219,7 +221,7 @@ async def test_only_what_is_named_is_removed() -> None:
     assert len(view.configs) == len(view.load_balancers) == 0
 
 
-async def test_an_autoscaler_goes_and_its_service_stays() -> None:
+async def test_removing_an_autoscaler_keeps_its_service() -> None:
     seat = await leading_seat()
     care = ServiceCare(stack="shop", service="shop_web", autoscale=SCALE)
     await apply(seat, StackSpec(name="shop", services=[web()]), care=[care])
@@ -228,7 +230,7 @@ async def test_an_autoscaler_goes_and_its_service_stays() -> None:
     assert await delete(seat, "autoscaler shop_web") == {"autoscaler shop_web": "missing"}
 
 
-async def test_a_volume_goes_only_with_those_who_use_it() -> None:
+async def test_a_volume_can_be_removed_only_with_its_users() -> None:
     seat = await leading_seat()
     user = web()
     mount = Mount(type=MOUNT_TYPE_VOLUME, source="shop_data", target="/data")
@@ -241,7 +243,7 @@ async def test_a_volume_goes_only_with_those_who_use_it() -> None:
     assert [row.removing for row in seat.store.view.volumes] == [True]
 
 
-async def test_a_removed_stack_takes_all_that_is_in_it() -> None:
+async def test_removing_a_stack_removes_its_objects() -> None:
     seat = await leading_seat()
     await apply(seat, StackSpec(name="shop", services=[web()]))
     assert await delete(seat, "service shop_web", "stack shop") == {
@@ -253,7 +255,7 @@ async def test_a_removed_stack_takes_all_that_is_in_it() -> None:
 
 async def test_an_unknown_kind_is_refused() -> None:
     seat = await leading_seat()
-    with pytest.raises(InvalidInput, match="kind 'pig' is unknown"):
+    with pytest.raises(InvalidInput, match="unknown kind 'pig'"):
         await delete(seat, "pig shop_web")
 
 

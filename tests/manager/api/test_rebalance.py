@@ -1,4 +1,4 @@
-"""Somebody asks for better spread tasks, or for a node to be maintained."""
+"""Rebalancing tasks, and maintenance windows of nodes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def evicted(seat: Seat) -> list[str]:
     return [task.id for task in seat.store.view.tasks if task.HasField("eviction")]
 
 
-async def test_a_dry_run_says_what_would_move_and_moves_nothing() -> None:
+async def test_a_dry_run_lists_moves_without_evicting() -> None:
     seat = await lopsided()
     answer = await Rebalance(seat).rebalance(RebalanceRequest(dry_run=True))
     assert [move.to_node_id for move in answer.moves] == ["w2", "w2"]
@@ -47,16 +47,16 @@ async def test_a_dry_run_says_what_would_move_and_moves_nothing() -> None:
 
 
 @pytest.mark.parametrize(("most", "count"), [(0, 2), (1, 1)], ids=["all", "at most one"])
-async def test_tasks_are_asked_to_leave(most: int, count: int) -> None:
+async def test_moved_tasks_are_evicted(most: int, count: int) -> None:
     seat = await lopsided()
     answer = await Rebalance(seat).rebalance(RebalanceRequest(most=most))
     assert evicted(seat) == sorted(move.task.id for move in answer.moves)
     assert len(answer.moves) == count
     again = await Rebalance(seat).rebalance(RebalanceRequest())
-    assert not again.moves, "nothing is planned while something moves"
+    assert not again.moves, "no new moves while evictions are pending"
 
 
-async def test_a_swarm_that_balances_itself_moves_a_few_at_a_time() -> None:
+async def test_automatic_rebalancing_moves_a_few_tasks_at_a_time() -> None:
     seat = await lopsided()
     loop = RebalanceLoop(seat.store, seat.clock, seat.ids)
     assert not loop.decide(seat.store.view, BALANCE, 0).actions
@@ -74,7 +74,7 @@ async def test_a_swarm_that_balances_itself_moves_a_few_at_a_time() -> None:
     [({"moves_at_once": 5000}, "rebalance.moves_at_once"), ({"interval_s": 1}, "interval_s")],
     ids=["too many", "too often"],
 )
-async def test_a_policy_that_cannot_be_kept_is_refused(policy: dict[str, Any], field: str) -> None:
+async def test_an_invalid_policy_is_rejected(policy: dict[str, Any], field: str) -> None:
     seat = await leading_seat()
     request = UpdateClusterRequest(
         settings=ClusterSpec(rebalance=RebalancePolicy(automatic=True, **policy))
@@ -83,7 +83,7 @@ async def test_a_policy_that_cannot_be_kept_is_refused(policy: dict[str, Any], f
         await Clusters(seat).update_cluster(request)
 
 
-async def test_a_maintenance_window_is_kept_with_the_node_and_can_be_called_off() -> None:
+async def test_a_maintenance_window_is_stored_and_can_be_cleared() -> None:
     seat = await lopsided()
     nodes = nodes_of(seat)
     window = MaintenanceWindow(starts_at_ms=1000, ends_at_ms=2000)
@@ -100,7 +100,7 @@ async def test_a_maintenance_window_is_kept_with_the_node_and_can_be_called_off(
     [(2000, 2000), (2000, 1000), (0, 1000), (1, 8 * 86_400_000)],
     ids=["no time", "backwards", "no start", "more than a week"],
 )
-async def test_a_window_that_makes_no_sense_is_refused(starts_at_ms: int, ends_at_ms: int) -> None:
+async def test_an_invalid_window_is_rejected(starts_at_ms: int, ends_at_ms: int) -> None:
     seat = await lopsided()
     window = MaintenanceWindow(starts_at_ms=starts_at_ms, ends_at_ms=ends_at_ms)
     with pytest.raises(InvalidInput, match=r"maintenance\.ends_at_ms"):

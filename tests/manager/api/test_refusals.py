@@ -1,4 +1,4 @@
-"""What could not work, or contradicts itself, is refused with its field, a reason and a way out."""
+"""Invalid and contradictory specs are rejected with the field, a reason and a remedy."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TWICE = [PortConfig(target=80, published=8080), PortConfig(target=81, published=
 
 
 @pytest.mark.parametrize(
-    ("said", "field", "reason"),
+    ("override", "field", "reason"),
     [
         (ServiceSpec(update=NOTHING_MOVES), "update.max_unavailable", "and max_surge are 0"),
         (ServiceSpec(update=BATCHES_AND_BUDGETS), "update.parallelism", "max_surge or max_unavail"),
@@ -62,16 +62,18 @@ TWICE = [PortConfig(target=80, published=8080), PortConfig(target=81, published=
     ids=[
         "an update that may move nothing",
         "an update in batches and by budgets",
-        "batches of none",
-        "fewest above most",
+        "batch size zero",
+        "minimum above maximum",
         "more reserved than allowed",
         "a port twice",
-        "waiting for oneself",
+        "depends on itself",
     ],
 )
-async def test_a_service_that_cannot_work(said: ServiceSpec, field: str, reason: str) -> None:
+async def test_an_invalid_service_is_rejected(
+    override: ServiceSpec, field: str, reason: str
+) -> None:
     spec = builders.service_spec("web")
-    spec.MergeFrom(said)
+    spec.MergeFrom(override)
     seat = await leading_seat()
     with pytest.raises(InvalidInput) as refused:
         await Services(seat).create_service(CreateServiceRequest(spec=spec))
@@ -82,14 +84,14 @@ async def test_a_service_that_cannot_work(said: ServiceSpec, field: str, reason:
     assert not list(seat.store.view.services)
 
 
-async def test_a_cron_job_whose_time_never_comes() -> None:
+async def test_a_schedule_that_never_fires_is_rejected() -> None:
     spec = builders.cron_job_spec()
     spec.schedule = "0 0 30 2 *"
     with pytest.raises(InvalidInput, match=r"^schedule: .* which never comes"):
         await CronJobs(await leading_seat()).create_cron_job(CreateCronJobRequest(spec=spec))
 
 
-async def test_services_that_wait_for_each_other() -> None:
+async def test_a_dependency_cycle_is_rejected() -> None:
     specs = [builders.service_spec(f"shop_{name}") for name in "abc"]
     for one, other in zip(specs, (*specs[1:], specs[0]), strict=True):
         one.depends_on.add(service=other.name)
@@ -100,7 +102,7 @@ async def test_services_that_wait_for_each_other() -> None:
         await Stacks(await leading_seat()).deploy_stack(DeployStackRequest(spec=stack))
 
 
-async def test_a_key_that_a_secret_does_not_have() -> None:
+async def test_an_unknown_secret_key_is_rejected() -> None:
     seat = await leading_seat()
     await put(
         seat.store, secrets=[Secret(id="s1", spec=SecretSpec(name="api", entries={"id": b"x"}))]

@@ -1,4 +1,4 @@
-"""How to log in to a registry is kept, given to nodes that need it, and never shown."""
+"""Registry credentials are stored and sent to the nodes that need them, but never returned."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def login(seat: Seat, registry: str, password: bytes = CANARY) -> Registry
     return await Registries(seat).login_registry(request)
 
 
-async def test_a_password_is_in_no_answer() -> None:
+async def test_no_response_contains_a_password() -> None:
     seat = await leading_seat()
     sent = Sent()
     watching = asyncio.create_task(Watch(seat).watch(WatchRequest(), sent))
@@ -56,7 +56,7 @@ async def test_a_second_login_replaces_the_first() -> None:
     assert (row.registry, row.password) == ("r.example", b"other")
 
 
-async def test_what_was_forgotten_is_not_there() -> None:
+async def test_logout_deletes_the_credential() -> None:
     seat = await leading_seat()
     await login(seat, "r.example")
     await Registries(seat).logout_registry(LogoutRegistryRequest(registry="r.example"))
@@ -72,9 +72,9 @@ async def test_what_was_forgotten_is_not_there() -> None:
         ("app:1", TASK_STATE_RUNNING, False),
         ("r.example/app:1", TASK_STATE_FAILED, False),
     ],
-    ids=["its image is there", "at another port", "somewhere else", "it has ended"],
+    ids=["same registry", "another port", "another registry", "finished task"],
 )
-async def test_only_nodes_that_pull_from_a_registry_learn_its_password(
+async def test_only_nodes_that_pull_from_a_registry_receive_its_password(
     image: str, state: TaskState.ValueType, is_given: bool
 ) -> None:
     seat = await leading_seat()

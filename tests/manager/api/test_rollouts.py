@@ -1,4 +1,4 @@
-"""A service returns to what it was, stops and goes on as people ask, and remembers why."""
+"""Rolling back, pausing and resuming services, and their revision history."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def web(image: str, *, replicas: int = 2) -> UpdateServiceRequest:
 
 
 async def with_images(*images: str, reason: str = "") -> Seat:
-    """Return a manager with a service `web` that was asked to run these, one after the other."""
+    """Return a leader with a service `web` that was updated to each of these images in turn."""
     seat = await leading_seat()
     first, *others = [web(image) for image in images]
     await Services(seat).create_service(CreateServiceRequest(spec=first.spec))
@@ -76,9 +76,7 @@ async def test_every_change_of_the_spec_is_a_revision_with_its_reason() -> None:
 
 
 @pytest.mark.parametrize(("revision", "image"), [(0, "demo:2"), (1, "demo:1")])
-async def test_a_service_returns_to_what_it_was_in_its_present_size(
-    revision: int, image: str
-) -> None:
+async def test_a_rollback_keeps_the_current_replica_count(revision: int, image: str) -> None:
     seat = await with_images("demo:1", "demo:2", "demo:3")
     await Services(seat).update_service(web("demo:3", replicas=7))
     service = await roll_back(seat, revision)
@@ -86,7 +84,7 @@ async def test_a_service_returns_to_what_it_was_in_its_present_size(
     assert service.spec.replicated.replicas == 7
 
 
-async def test_a_service_returns_to_any_revision_and_on_again() -> None:
+async def test_a_service_can_be_restored_to_any_revision() -> None:
     seat = await with_images("demo:1", "demo:2", "demo:3")
     service = await roll_back(seat, 1)
     assert service.rollout.state == ROLLOUT_STATE_ROLLING_BACK
@@ -94,15 +92,15 @@ async def test_a_service_returns_to_any_revision_and_on_again() -> None:
     assert (await roll_back(seat, 3)).spec.task.containers[0].image == "demo:3"
 
 
-async def test_what_cannot_be_returned_to_is_named() -> None:
+async def test_a_missing_rollback_target_is_reported() -> None:
     seat = await with_images("demo:1")
     with pytest.raises(WrongState, match="no previous spec"):
         await roll_back(seat)
-    with pytest.raises(NotFound, match="no revision 7; there are 1"):
+    with pytest.raises(NotFound, match="no revision 7; available: 1"):
         await roll_back(seat, 7)
 
 
-async def test_a_revision_whose_secret_is_gone_says_so() -> None:
+async def test_a_rollback_to_a_revision_with_a_deleted_secret_fails() -> None:
     seat = await leading_seat()
     await put(seat.store, secrets=[Secret(id="s1", spec=SecretSpec(name="key"))])
     request = web("demo:1")
@@ -115,7 +113,7 @@ async def test_a_revision_whose_secret_is_gone_says_so() -> None:
         await roll_back(seat, 1)
 
 
-async def test_only_so_many_revisions_are_kept() -> None:
+async def test_the_number_of_revisions_is_limited() -> None:
     seat = await with_images(*(f"demo:{n}" for n in range(1, REVISIONS_KEPT + 4)))
     assert [number for number, _, _ in await history(seat)] == list(range(3, REVISIONS_KEPT + 4))
     fewer = web("demo:last")
@@ -124,7 +122,7 @@ async def test_only_so_many_revisions_are_kept() -> None:
     assert len(await history(seat)) == 2
 
 
-async def test_a_rollout_that_turns_back_is_a_revision_too() -> None:
+async def test_an_automatic_rollback_records_a_revision() -> None:
     seat = await with_images("demo:1", "demo:2")
     (service,) = seat.store.view.services
     status = RolloutStatus(state=ROLLOUT_STATE_ROLLING_BACK, message="web.1 failed")
@@ -133,7 +131,7 @@ async def test_a_rollout_that_turns_back_is_a_revision_too() -> None:
     assert (await history(seat))[-1] == (3, "demo:1", "rolled back: web.1 failed")
 
 
-async def test_a_service_that_goes_takes_its_revisions_along() -> None:
+async def test_deleting_a_service_deletes_its_revisions() -> None:
     seat = await with_images("demo:1", "demo:2")
     (service,) = seat.store.view.services
     gone = Service()

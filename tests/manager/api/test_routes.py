@@ -1,4 +1,4 @@
-"""Routes are listed with what is wrong with them, and a URL is explained as routers decide."""
+"""Listing routes with their problems, explaining URLs, and route certificates."""
 
 from __future__ import annotations
 
@@ -49,17 +49,17 @@ def secret(host: str = "shop.example", *, now_s: float = EPOCH_S, key_of: str = 
     return SecretSpec(name="shop_cert", entries={"tls.crt": chain, "tls.key": key})
 
 
-async def test_routes_are_listed_with_what_is_wrong(swarm: Swarm) -> None:
+async def test_routes_are_listed_with_their_problems(swarm: Swarm) -> None:
     lead = Lead(swarm.seat)
     routes = Routes(swarm.seat, lambda: lead)
-    await deploy(swarm.seat, shop(service="nobody"))
+    await deploy(swarm.seat, shop(service="missing"))
     lead = Lead(swarm.seat)
     (listed,) = (await routes.list_routes(ListRoutesRequest(stack="shop"))).routes
-    assert listed.troubles == ["leads to nobody, which does not exist"]
+    assert listed.troubles == ["leads to missing, which does not exist"]
     assert listed == await routes.get_route(GetRouteRequest(route="shop_web"))
 
 
-async def test_a_url_is_explained_by_the_table_that_routers_have() -> None:
+async def test_a_url_is_explained_with_the_routers_table() -> None:
     seat = await leading_seat()
     await deploy(seat, shop(RouteTls(cluster=True)))
     await HostCertificates(seat).look()
@@ -74,31 +74,29 @@ async def test_a_url_is_explained_by_the_table_that_routers_have() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "fault"),
+    ("given", "message"),
     [
         (secret("other.example"), "has a certificate for other.example, not for shop.example"),
         (secret(key_of="a.example"), "tls.key is not the key of the certificate"),
         (secret(now_s=EPOCH_S - 7200), "the certificate in tls.crt ended on"),
-        (SecretSpec(name="shop_cert", data=b"x"), "has no keys tls.crt and tls.key"),
+        (SecretSpec(name="shop_cert", data=b"x"), "lacks the key tls.crt or tls.key"),
         (
             SecretSpec(name="shop_cert", entries={"tls.crt": b"x", "tls.key": b"y"}),
             "tls.crt holds no certificate",
         ),
     ],
-    ids=["other host", "other key", "over", "no keys", "no PEM"],
+    ids=["other host", "other key", "expired", "no keys", "no PEM"],
 )
-async def test_a_certificate_that_clients_would_not_take_is_refused(
-    given: SecretSpec, fault: str
-) -> None:
+async def test_an_unusable_certificate_is_rejected(given: SecretSpec, message: str) -> None:
     seat = await leading_seat()
     with pytest.raises(InvalidInput) as caught:
         await deploy(seat, shop(RouteTls(secret="shop_cert"), given))
     assert caught.value.message.startswith("routes[shop_web].tls.secret: shop_cert")
-    assert fault in caught.value.message
+    assert message in caught.value.message
     await deploy(seat, shop(RouteTls(secret="shop_cert"), secret()))
 
 
-async def test_the_swarm_signs_for_a_host_and_renews_in_time() -> None:
+async def test_the_cluster_ca_issues_and_renews_a_host_certificate() -> None:
     clock = StoppedClock()
     seat = await leading_seat(clock)
     duty = HostCertificates(seat)
@@ -115,10 +113,10 @@ async def test_the_swarm_signs_for_a_host_and_renews_in_time() -> None:
     assert second.expires_at_ms > first.expires_at_ms
     await deploy(seat, shop())
     await duty.look()
-    assert not list(seat.store.view.certificates), "nobody asks for it any more"
+    assert not list(seat.store.view.certificates), "no route needs it any more"
 
 
-def test_no_host_is_signed_for_that_nodes_are_known_by() -> None:
+def test_host_certificates_are_not_issued_for_node_names() -> None:
     for host in ("manager.swarmpy", "x.node.swarmpy", "swarmpy"):
         with pytest.raises(InvalidInput, match="a name of the swarm's own nodes"):
             AUTHORITY.sign_host(host, ttl_s=60, now_s=EPOCH_S)

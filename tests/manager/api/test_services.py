@@ -1,4 +1,4 @@
-"""Services are made, changed and removed as people ask; versions count what tasks run."""
+"""Creating, updating and removing services. The spec version changes only with the task spec."""
 
 from __future__ import annotations
 
@@ -67,14 +67,14 @@ async def test_a_new_service_is_stored_as_its_first_version() -> None:
     assert await Services(seat).get_service(GetServiceRequest(service="web")) == service
 
 
-async def test_a_name_is_taken_once_even_by_two_callers_at_once() -> None:
+async def test_concurrent_creations_cannot_share_a_name() -> None:
     seat = await leading_seat()
     results = await asyncio.gather(*(created(seat) for _ in range(4)), return_exceptions=True)
     assert sum(isinstance(result, Service) for result in results) == 1
     assert sum(isinstance(result, AlreadyExists) for result in results) == 3
 
 
-async def test_services_that_would_wait_for_each_other_are_refused() -> None:
+async def test_a_dependency_cycle_is_rejected() -> None:
     seat = await leading_seat()
     for name, other in (("a", "b"), ("b", "c")):
         spec = builders.service_spec(name)
@@ -87,7 +87,7 @@ async def test_services_that_would_wait_for_each_other_are_refused() -> None:
         await Services(seat).update_service(UpdateServiceRequest(service="c", spec=last))
 
 
-async def test_a_faulty_spec_is_refused_and_nothing_is_stored() -> None:
+async def test_an_invalid_spec_is_not_stored() -> None:
     seat = await leading_seat()
     with pytest.raises(InvalidInput):
         await created(seat, ServiceSpec(name="web"))
@@ -107,7 +107,7 @@ async def test_references_are_resolved_to_ids() -> None:
         await created(seat, spec)
 
 
-async def test_a_published_port_that_is_taken_is_refused_at_once() -> None:
+async def test_a_published_port_conflict_is_rejected_immediately() -> None:
     seat = await leading_seat()
     port = PortConfig(target=80, published=8080)
     await created(seat, builders.service_spec("web", ports=[port]))
@@ -117,7 +117,7 @@ async def test_a_published_port_that_is_taken_is_refused_at_once() -> None:
     assert refused.value.exit_code == 6
 
 
-async def test_an_update_of_what_runs_is_a_new_version_and_resets_the_rollout() -> None:
+async def test_a_task_spec_change_is_a_new_version_and_resets_the_rollout() -> None:
     seat = await leading_seat()
     service = await created(seat)
     async with seat.store.update() as tx:
@@ -129,10 +129,10 @@ async def test_an_update_of_what_runs_is_a_new_version_and_resets_the_rollout() 
     assert updated.spec_version == 2
     assert updated.previous_spec == service.spec
     assert updated.rollout.state == ROLLOUT_STATE_NONE
-    assert updated.ports_allocated, "what it publishes is the same"
+    assert updated.ports_allocated, "the published ports did not change"
 
 
-async def test_an_update_of_the_rest_keeps_the_version() -> None:
+async def test_other_changes_keep_the_spec_version() -> None:
     seat = await leading_seat()
     service = await created(seat)
     async with seat.store.update() as tx:
@@ -167,7 +167,7 @@ async def test_a_name_cannot_change() -> None:
         await Services(seat).update_service(UpdateServiceRequest(service="web", spec=spec))
 
 
-async def test_scaling_is_no_new_version_and_rollback_passes_over_it() -> None:
+async def test_scaling_creates_no_version_and_no_rollback_target() -> None:
     seat = await leading_seat()
     service = await created(seat)
     scaled = await Services(seat).scale_service(ScaleServiceRequest(service="web", replicas=9))
@@ -180,10 +180,10 @@ async def test_scaling_is_no_new_version_and_rollback_passes_over_it() -> None:
     ("replicas", "error"),
     [
         pytest.param(3, WrongState, id="a global service has no scale"),
-        pytest.param(10**6, InvalidInput, id="more than anybody can mean"),
+        pytest.param(10**6, InvalidInput, id="above the limit"),
     ],
 )
-async def test_a_scale_that_makes_no_sense_is_refused(
+async def test_an_invalid_scale_request_is_rejected(
     replicas: int, error: type[SwarmPyError]
 ) -> None:
     seat = await leading_seat()
@@ -218,7 +218,7 @@ async def test_a_removed_service_waits_for_its_tasks_and_cannot_be_changed() -> 
         await created(seat)
 
 
-async def test_a_list_says_how_many_run_and_how_many_should() -> None:
+async def test_the_list_includes_running_and_desired_counts() -> None:
     seat = await leading_seat()
     service = await created(seat)
     await put(
@@ -233,7 +233,7 @@ async def test_a_list_says_how_many_run_and_how_many_should() -> None:
     assert [(t.service_id, t.running, t.wanted) for t in listed.tallies] == [(service.id, 1, 2)]
 
 
-async def test_a_write_in_doubt_is_not_repeated() -> None:
+async def test_a_write_with_an_unknown_outcome_is_not_retried() -> None:
     quorum = FakeQuorum()
     seat = await leading_seat(quorum=quorum)
     quorum.failing = True

@@ -1,4 +1,4 @@
-"""What a deployment would do is told without doing it, and what was done can be taken back."""
+"""Planning a deployment as a dry run, and rolling a stack back."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def numbers(seat: Seat) -> list[int]:
     return [row.number for row in answer.revisions]
 
 
-async def test_a_plan_says_what_would_change_and_changes_nothing() -> None:
+async def test_a_plan_reports_changes_without_applying_them() -> None:
     seat = await leading_seat()
     await put(seat.store, nodes=[builders.node("n1")])
     before = seat.store.index
@@ -62,7 +62,7 @@ async def test_a_plan_says_what_would_change_and_changes_nothing() -> None:
     assert not (await deploy(seat, shop(), dry_run=True)).forecasts
 
 
-async def test_a_plan_says_that_no_node_has_the_driver_of_a_new_volume() -> None:
+async def test_a_plan_reports_that_no_node_has_a_volume_driver() -> None:
     seat = await leading_seat()
     node = builders.node("n1")
     node.description.plugins.append("volume/local")
@@ -86,7 +86,7 @@ async def test_a_plan_that_is_out_of_date_is_refused() -> None:
     assert (await deploy(seat, shop("web:2"), check_index=again.index)).index != again.index
 
 
-async def test_a_stack_returns_to_what_it_was_with_its_files() -> None:
+async def test_a_stack_rollback_restores_its_configs_and_secrets() -> None:
     seat = await leading_seat()
     await deploy(seat, shop())
     await deploy(seat, shop("web:2", b"two", b"k2"))
@@ -104,7 +104,7 @@ async def test_a_stack_returns_to_what_it_was_with_its_files() -> None:
         await deploy(seat, StackSpec(name="shop"), revision=9)
 
 
-async def test_only_so_many_deployments_are_remembered_and_none_of_a_removed_stack() -> None:
+async def test_the_number_of_stack_revisions_is_limited() -> None:
     seat = await leading_seat()
     for number in range(REVISIONS_KEPT + 3):
         await deploy(seat, shop(f"web:{number}"))

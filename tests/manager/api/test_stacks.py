@@ -1,4 +1,4 @@
-"""A stack is deployed whole or not at all."""
+"""A stack is deployed atomically."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def actions(response: DeployStackResponse) -> set[tuple[str, str, str]]:
     return {(change.kind, change.name, change.action) for change in response.changes}
 
 
-async def test_a_deploy_makes_everything_in_one_transaction() -> None:
+async def test_a_deployment_creates_everything_in_one_transaction() -> None:
     seat = await leading_seat()
     before = seat.store.index
     response = await deploy(seat, shop())
@@ -72,7 +72,7 @@ async def test_a_deploy_makes_everything_in_one_transaction() -> None:
         ),
     ],
 )
-async def test_one_fault_and_nothing_is_deployed(
+async def test_one_invalid_service_rejects_the_whole_deployment(
     broken: ServiceSpec, error: type[Exception]
 ) -> None:
     seat = await leading_seat()
@@ -85,7 +85,7 @@ async def test_one_fault_and_nothing_is_deployed(
     assert len(seat.store.view.stacks) == 0
 
 
-async def test_a_reference_to_nothing_and_nothing_is_deployed() -> None:
+async def test_a_dangling_reference_rejects_the_whole_deployment() -> None:
     seat = await leading_seat()
     spec = shop()
     del spec.configs[:]
@@ -115,7 +115,7 @@ async def test_a_changed_manifest_updates_and_removes() -> None:
     assert old.removing
 
 
-async def test_a_removed_stack_ends_its_services_first() -> None:
+async def test_removing_a_stack_stops_its_services_first() -> None:
     seat = await leading_seat()
     await deploy(seat, shop())
     for _ in range(2):
@@ -127,7 +127,7 @@ async def test_a_removed_stack_ends_its_services_first() -> None:
         await deploy(seat, shop())
 
 
-async def test_a_stack_is_listed_with_what_runs_of_it() -> None:
+async def test_a_stack_is_listed_with_its_task_counts() -> None:
     seat = await leading_seat()
     await deploy(seat, shop())
     (summary,) = (await Stacks(seat).list_stacks(ListStacksRequest())).stacks
@@ -136,7 +136,7 @@ async def test_a_stack_is_listed_with_what_runs_of_it() -> None:
     assert [row.spec.name for row in whole.services] == ["shop_web"]
 
 
-async def test_a_stack_brings_its_cron_jobs_and_takes_them_with_it() -> None:
+async def test_a_stack_creates_updates_and_removes_its_cron_jobs() -> None:
     seat = await leading_seat()
     spec = shop()
     nightly = builders.cron_job_spec("shop_nightly")

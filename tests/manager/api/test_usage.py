@@ -1,4 +1,4 @@
-"""Whoever asks what tasks use is told what it was within a second."""
+"""MeasureTasks returns the resource usage of tasks over one second."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def answer(swarm: Swarm, agent: FakeAgent, *, cpu_seconds: float) -> None:
     agent.say(usage=UsageReport(request_id=asked.id, usages=usages))
 
 
-async def test_use_is_measured_between_two_looks(swarm: Swarm) -> None:
+async def test_usage_is_measured_between_two_samples(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await with_web(swarm)
     usage = Usage(swarm.seat, lambda: swarm.lead)
@@ -36,7 +36,7 @@ async def test_use_is_measured_between_two_looks(swarm: Swarm) -> None:
     assert (use.task_id, use.nano_cpus, use.memory_bytes) == ("t2", 500_000_000, 5)
 
 
-async def test_nobody_is_asked_about_tasks_that_do_not_run(swarm: Swarm) -> None:
+async def test_tasks_that_are_not_running_are_not_sampled(swarm: Swarm) -> None:
     usage = Usage(swarm.seat, lambda: swarm.lead)
     asking = asyncio.create_task(usage.measure_tasks(MeasureTasksRequest()))
     await settle()

@@ -1,4 +1,4 @@
-"""Volumes are declared, listed with who uses them, and removed when nobody does."""
+"""Creating volumes, listing them with their users, and removing unused ones."""
 
 from __future__ import annotations
 
@@ -100,13 +100,13 @@ async def test_a_volume_is_declared_once_and_found_by_its_name() -> None:
         await volumes.get_volume(GetVolumeRequest(volume="dat"))
 
 
-async def test_what_makes_no_sense_is_refused_with_its_field() -> None:
+async def test_an_invalid_volume_is_rejected() -> None:
     volumes, spec = Volumes(await leading_seat()), VolumeSpec(name="a b")
     with pytest.raises(InvalidInput, match="name"):
         await volumes.create_volume(CreateVolumeRequest(spec=spec))
 
 
-async def test_volumes_are_listed_with_who_uses_them() -> None:
+async def test_volumes_are_listed_with_their_users() -> None:
     seat = await seat_with_data(db_task())
     [declared, own] = (await Volumes(seat).list_volumes(ListVolumesRequest())).volumes
     assert (list(declared.users), list(declared.tasks)) == (["db"], [])
@@ -116,16 +116,16 @@ async def test_volumes_are_listed_with_who_uses_them() -> None:
 
 
 @pytest.mark.parametrize("name", ["data", "data-db-0"])
-async def test_a_volume_that_is_used_is_not_removed_and_its_user_named(name: str) -> None:
+async def test_removing_a_used_volume_fails_and_names_the_user(name: str) -> None:
     seat = await seat_with_data(db_task())
     with pytest.raises(InUse, match="used by db"):
         await Volumes(seat).remove_volume(RemoveVolumeRequest(volume=name))
-    with pytest.raises(InUse, match="db-0, which runs"):
+    with pytest.raises(InUse, match="running task db-0"):
         await Volumes(seat).remove_volume(RemoveVolumeRequest(volume="data-db-0", force=True))
     assert not volume(seat).removing
 
 
-async def test_force_gives_up_data_on_a_node_that_is_down_and_frees_the_task_that_waits() -> None:
+async def test_force_discards_data_on_a_down_node_and_releases_the_waiting_task() -> None:
     waiting = db_task("t2", bound_by="data-db-0")
     waiting.status.state = TASK_STATE_PENDING
     seat = await seat_with_data(db_task(), waiting, node_is_down=True)
@@ -134,7 +134,7 @@ async def test_force_gives_up_data_on_a_node_that_is_down_and_frees_the_task_tha
     assert seat.store.view.tasks.get("t2").desired_state == TASK_STATE_SHUTDOWN
 
 
-async def test_a_volume_that_is_given_up_though_declared_is_declared_anew() -> None:
+async def test_a_force_removed_volume_that_a_service_mounts_is_recreated() -> None:
     seat = await leading_seat()
     pinned = Volume(id="v1", node_ids=["gone"], spec=DATA)
     pinned.spec.scope = VOLUME_SCOPE_PINNED
@@ -146,28 +146,28 @@ async def test_a_volume_that_is_given_up_though_declared_is_declared_anew() -> N
     assert (anew.spec.scope, list(anew.node_ids)) == (VOLUME_SCOPE_PINNED, [])
 
 
-@pytest.mark.parametrize("asked", [False, True], ids=["kept", "asked"])
-async def test_a_service_s_data_goes_with_it_only_when_asked(asked: bool) -> None:
+@pytest.mark.parametrize("remove_volumes", [False, True], ids=["kept", "removed"])
+async def test_a_services_volumes_are_removed_only_on_request(remove_volumes: bool) -> None:
     seat = await seat_with_data()
-    await Services(seat).remove_service(RemoveServiceRequest(service="db", volumes=asked))
-    assert volume(seat).removing is asked
+    await Services(seat).remove_service(RemoveServiceRequest(service="db", volumes=remove_volumes))
+    assert volume(seat).removing is remove_volumes
     assert not volume(seat, "v-data").removing
 
 
-@pytest.mark.parametrize("asked", [False, True], ids=["kept", "asked"])
-async def test_a_stack_s_data_goes_with_it_only_when_asked(asked: bool) -> None:
+@pytest.mark.parametrize("remove_volumes", [False, True], ids=["kept", "removed"])
+async def test_a_stacks_volumes_are_removed_only_on_request(remove_volumes: bool) -> None:
     seat = await leading_seat()
     stack = StackSpec(name="shop", volumes=[DATA], services=[db_spec()])
     answer = await Stacks(seat).deploy_stack(DeployStackRequest(spec=stack))
     assert ("volume", "data", "created") in [
         (change.kind, change.name, change.action) for change in answer.changes
     ]
-    await Stacks(seat).remove_stack(RemoveStackRequest(stack="shop", volumes=asked))
+    await Stacks(seat).remove_stack(RemoveStackRequest(stack="shop", volumes=remove_volumes))
     [row] = seat.store.view.volumes
-    assert row.removing is asked
+    assert row.removing is remove_volumes
 
 
-async def test_a_stack_takes_up_what_one_of_its_name_left_behind() -> None:
+async def test_a_stack_adopts_the_volumes_of_a_removed_stack_with_its_name() -> None:
     seat = await leading_seat()
     left = [Volume(id="v1", stack_id="gone", spec=DATA), of_slot(stack_id="gone")]
     await put(seat.store, volumes=left)
@@ -177,7 +177,7 @@ async def test_a_stack_takes_up_what_one_of_its_name_left_behind() -> None:
     assert [row.stack_id for row in seat.store.view.volumes] == [shop, shop]
 
 
-async def test_a_stack_takes_nobody_else_s_volume() -> None:
+async def test_a_stack_cannot_adopt_another_stacks_volume() -> None:
     seat = await leading_seat()
     other = Stack(id="k9", name="other")
     await put(seat.store, stacks=[other], volumes=[Volume(id="v1", stack_id="k9", spec=DATA)])
@@ -186,7 +186,7 @@ async def test_a_stack_takes_nobody_else_s_volume() -> None:
         await Stacks(seat).deploy_stack(DeployStackRequest(spec=stack))
 
 
-async def test_a_drained_node_s_data_is_told_of() -> None:
+async def test_draining_a_node_with_volumes_records_an_event() -> None:
     caching = builders.task("t2", on="w1")
     caching.spec.containers[0].mounts.add(source="cache", target="/cache")
     seat = await seat_with_data(db_task(), caching)
@@ -199,7 +199,7 @@ async def test_a_drained_node_s_data_is_told_of() -> None:
     )
 
 
-async def test_a_task_with_a_name_of_its_own_is_found_by_it() -> None:
+async def test_a_stateful_task_is_found_by_its_name() -> None:
     seat = await seat_with_data(db_task())
     assert find_task(seat.store.view, "db-0").id == "t1"
     with pytest.raises(NotFound):
@@ -212,7 +212,7 @@ async def test_a_stateful_service_is_scaled_and_keeps_the_rest_of_its_mode() -> 
     assert scaled.spec.stateful.replicas == 5
 
 
-async def test_a_volume_for_slots_wants_a_service_with_names() -> None:
+async def test_a_per_slot_volume_requires_a_stateful_service() -> None:
     seat = await leading_seat()
     await put(seat.store, volumes=[Volume(id="v-data", spec=DATA)])
     spec = builders.service_spec("web")

@@ -1,4 +1,4 @@
-"""A watch begins with everything there is, and begins anew for who does not keep up."""
+"""A watch starts with the full state, and resyncs a client that falls behind."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ OTHER = builders.service("s2", builders.service_spec("other"))
 
 
 class Watching:
-    def __init__(self, seat: Seat, request: WatchRequest) -> None:
+    def __init__(self, ctx: Seat, request: WatchRequest) -> None:
         self.batches: list[WatchBatch] = []
         self.may_read = asyncio.Event()
         self.may_read.set()
-        self.task = asyncio.create_task(Watch(seat).watch(request, self._hear))
+        self.task = asyncio.create_task(Watch(ctx).watch(request, self._hear))
 
     async def _hear(self, batch: WatchBatch) -> None:
         await self.may_read.wait()
         self.batches.append(batch)
 
     def rows(self, number: int) -> set[str]:
-        """Name the rows of one batch: "task t1"; a removed one "-tasks t1"."""
+        """Describe the objects of one batch: "task t1", or "-tasks t1" for a removed one."""
         names = set()
         for change in self.batches[number].changes:
             kind = str(change.WhichOneof("row"))
@@ -43,19 +43,19 @@ class Watching:
 
 
 @pytest.fixture
-async def seat() -> Seat:
-    seat = await leading_seat()
+async def ctx() -> Seat:
+    ctx = await leading_seat()
     await put(
-        seat.store,
+        ctx.store,
         stacks=[Stack(id="k1", name="shop")],
         services=[WEB, OTHER],
         tasks=[builders.task("t1", of=WEB), builders.task("t2", of=OTHER)],
     )
-    return seat
+    return ctx
 
 
-async def watch(seat: Seat, **request: object) -> AsyncIterator[Watching]:
-    watching = Watching(seat, WatchRequest(**request))  # type: ignore[arg-type]
+async def watch(ctx: Seat, **request: object) -> AsyncIterator[Watching]:
+    watching = Watching(ctx, WatchRequest(**request))  # type: ignore[arg-type]
     await settle()
     try:
         yield watching
@@ -64,24 +64,24 @@ async def watch(seat: Seat, **request: object) -> AsyncIterator[Watching]:
         await asyncio.wait([watching.task])
 
 
-async def test_the_first_batch_is_everything_and_later_ones_are_changes(seat: Seat) -> None:
-    async for watching in watch(seat, tables=["services", "tasks"]):
+async def test_the_first_batch_is_everything_and_later_ones_are_changes(ctx: Seat) -> None:
+    async for watching in watch(ctx, tables=["services", "tasks"]):
         assert watching.batches[0].resync
         assert watching.rows(0) == {"service s1", "service s2", "task t1", "task t2"}
-        await put(seat.store, tasks=[builders.task("t3", of=WEB)], nodes=[builders.node("w1")])
-        async with seat.store.update() as tx:
+        await put(ctx.store, tasks=[builders.task("t3", of=WEB)], nodes=[builders.node("w1")])
+        async with ctx.store.update() as tx:
             tx.tasks.delete("t2")
         await settle()
         assert [watching.rows(number) for number in (1, 2)] == [{"task t3"}, {"-tasks t2"}]
         assert not watching.batches[1].resync
-        assert watching.batches[1].index < watching.batches[2].index == seat.store.index
+        assert watching.batches[1].index < watching.batches[2].index == ctx.store.index
 
 
-async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(seat: Seat) -> None:
-    async for watching in watch(seat, service="web"):
+async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(ctx: Seat) -> None:
+    async for watching in watch(ctx, service="web"):
         assert watching.rows(0) == {"service s1", "task t1"}
         await put(
-            seat.store,
+            ctx.store,
             tasks=[builders.task("t3", of=WEB), builders.task("t4", of=OTHER)],
             events=[Event(id="e1", object_id="t1"), Event(id="e2", object_id="t2")],
         )
@@ -89,31 +89,31 @@ async def test_a_watch_of_a_service_sees_it_its_tasks_and_their_events(seat: Sea
         assert watching.rows(1) == {"task t3", "event e1"}
 
 
-async def test_a_watch_of_a_stack_sees_services_that_come_later(seat: Seat) -> None:
-    async for watching in watch(seat, stack="shop"):
+async def test_a_watch_of_a_stack_includes_services_created_later(ctx: Seat) -> None:
+    async for watching in watch(ctx, stack="shop"):
         assert watching.rows(0) == {"stack k1"}
         new = builders.service("s3", builders.service_spec("shop_web"))
         new.stack_id = "k1"
-        await put(seat.store, services=[new], tasks=[builders.task("t9", of=new)])
+        await put(ctx.store, services=[new], tasks=[builders.task("t9", of=new)])
         await settle()
         assert watching.rows(1) == {"service s3", "task t9"}
-        async with seat.store.update() as tx:
+        async with ctx.store.update() as tx:
             tx.services.delete("s3")
-        async with seat.store.update() as tx:
+        async with ctx.store.update() as tx:
             tx.tasks.delete("t9")
         await settle()
         assert watching.rows(2) == {"-services s3"}
-        assert watching.rows(3) == {"-tasks t9"}, "also when it goes after its service"
+        assert watching.rows(3) == {"-tasks t9"}, "even if deleted after its service"
 
 
-async def test_a_client_that_does_not_keep_up_is_sent_everything_again(seat: Seat) -> None:
-    async for watching in watch(seat, tables=["tasks"]):
+async def test_a_slow_client_is_resynced(ctx: Seat) -> None:
+    async for watching in watch(ctx, tables=["tasks"]):
         watching.may_read.clear()
         for number in range(COMMITS_WAITING + 10):
-            async with seat.store.update() as tx:
+            async with ctx.store.update() as tx:
                 with tx.tasks.edit("t1") as task:
                     task.pending_reason = str(number)
-        await put(seat.store, tasks=[builders.task("t3", of=WEB, state=TASK_STATE_RUNNING)])
+        await put(ctx.store, tasks=[builders.task("t3", of=WEB, state=TASK_STATE_RUNNING)])
         watching.may_read.set()
         await settle(COMMITS_WAITING)
         assert len(watching.batches) < 30
@@ -124,14 +124,14 @@ async def test_a_client_that_does_not_keep_up_is_sent_everything_again(seat: Sea
 
 
 @pytest.mark.parametrize("table", ["clusters", "join_tokens", "nonsense"])
-async def test_what_holds_keys_cannot_be_watched(seat: Seat, table: str) -> None:
+async def test_unknown_and_sensitive_tables_cannot_be_watched(ctx: Seat, table: str) -> None:
     with pytest.raises(InvalidInput, match=table):
-        await Watch(seat).watch(WatchRequest(tables=[table]), _never)
+        await Watch(ctx).watch(WatchRequest(tables=[table]), _never)
 
 
-async def test_a_watch_of_nothing_says_so(seat: Seat) -> None:
+async def test_watching_a_missing_service_fails(ctx: Seat) -> None:
     with pytest.raises(NotFound):
-        await Watch(seat).watch(WatchRequest(service="missing"), _never)
+        await Watch(ctx).watch(WatchRequest(service="missing"), _never)
 
 
 async def _never(_message: object) -> None:

@@ -1,4 +1,4 @@
-"""Secrets, token hashes and the authority's key are in no answer of the control API."""
+"""Control API responses never contain secret data, token hashes or the CA key."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def with_secret(seat: Seat) -> None:
     await Secrets(seat).create_secret(CreateSecretRequest(spec=spec))
 
 
-async def test_a_secret_that_was_stored_is_in_no_answer() -> None:
+async def test_no_response_contains_secret_data() -> None:
     seat = await leading_seat()
     sent = Sent()
     watching = asyncio.create_task(Watch(seat).watch(WatchRequest(), sent))
@@ -72,24 +72,24 @@ async def test_a_secret_that_was_stored_is_in_no_answer() -> None:
     await settle()
     resync.cancel()
     answers.extend((*sent.messages, *late.messages))
-    assert any(batch.changes for batch in late.messages), "the secrets were shown, without data"
+    assert any(batch.changes for batch in late.messages), "the secrets were sent, without data"
     assert all(CANARY not in answer.SerializeToString() for answer in answers)
     assert [row.spec.data for row in seat.store.view.secrets] == [CANARY, CANARY]
 
 
-async def test_the_authoritys_key_is_not_returned() -> None:
+async def test_the_ca_key_is_not_returned() -> None:
     seat = await leading_seat()
     cluster = await Clusters(seat).get_cluster(GetClusterRequest())
     assert cluster.ca_certificate_pem == AUTHORITY.ca_certificate_pem
     assert not cluster.ca_key_pem
-    assert seat.store.view.cluster.ca_key_pem, "but it is still there"
+    assert seat.store.view.cluster.ca_key_pem, "it is still stored"
 
 
-async def test_the_keys_of_gossip_are_not_returned() -> None:
+async def test_the_gossip_keys_are_not_returned() -> None:
     seat = await leading_seat()
     cluster = await Clusters(seat).get_cluster(GetClusterRequest())
     assert not cluster.HasField("gossip_keys")
-    assert seat.store.view.cluster.gossip_keys.keys, "but they are still there"
+    assert seat.store.view.cluster.gossip_keys.keys, "they are still stored"
 
 
 async def test_a_tokens_secret_is_shown_once_and_stored_hashed() -> None:
@@ -107,7 +107,7 @@ async def test_a_tokens_secret_is_shown_once_and_stored_hashed() -> None:
     assert (listed.uses_left, listed.expires_at_ms) == (1, seat.now_ms + 3_600_000)
 
 
-async def test_a_revoked_token_is_gone() -> None:
+async def test_a_revoked_token_is_deleted() -> None:
     seat = await leading_seat()
     made = await Tokens(seat).create_token(CreateTokenRequest(role=NODE_ROLE_MANAGER, uses=5))
     await Tokens(seat).revoke_token(RevokeTokenRequest(id=made.token.id))
@@ -120,13 +120,15 @@ async def test_a_revoked_token_is_gone() -> None:
     "request_",
     [
         pytest.param(CreateTokenRequest(), id="no role"),
-        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=-1), id="ended already"),
-        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=1e12), id="almost for ever"),
-        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=float("nan")), id="no number"),
-        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, uses=10**6), id="for everybody"),
+        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=-1), id="negative ttl"),
+        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=1e12), id="ttl too long"),
+        pytest.param(
+            CreateTokenRequest(role=NODE_ROLE_WORKER, ttl_s=float("nan")), id="ttl is NaN"
+        ),
+        pytest.param(CreateTokenRequest(role=NODE_ROLE_WORKER, uses=10**6), id="too many uses"),
     ],
 )
-async def test_a_token_without_an_end_is_refused(request_: CreateTokenRequest) -> None:
+async def test_an_invalid_token_request_is_rejected(request_: CreateTokenRequest) -> None:
     with pytest.raises(InvalidInput):
         await Tokens(await leading_seat()).create_token(request_)
 
@@ -139,7 +141,7 @@ async def test_two_tokens_never_share_a_secret() -> None:
     assert parse(made[0].secret).secret != parse(made[1].secret).secret
 
 
-async def test_what_a_service_uses_cannot_be_removed() -> None:
+async def test_configs_and_secrets_in_use_cannot_be_removed() -> None:
     seat = await leading_seat()
     await with_secret(seat)
     config = ConfigSpec(name="conf", data=b"a")
@@ -154,7 +156,7 @@ async def test_what_a_service_uses_cannot_be_removed() -> None:
         await Configs(seat).remove_config(RemoveConfigRequest(config="conf"))
 
 
-async def test_names_are_unique_and_what_nobody_uses_can_go() -> None:
+async def test_names_are_unique_and_unused_objects_can_be_removed() -> None:
     seat = await leading_seat()
     await with_secret(seat)
     with pytest.raises(AlreadyExists):
@@ -165,6 +167,6 @@ async def test_names_are_unique_and_what_nobody_uses_can_go() -> None:
     with pytest.raises(AlreadyExists):
         await Configs(seat).create_config(request)
     (listed,) = (await Configs(seat).list_configs(ListConfigsRequest())).configs
-    assert listed.spec.data == b"a", "configs are no secrets"
+    assert listed.spec.data == b"a", "config data is not redacted"
     await Configs(seat).remove_config(RemoveConfigRequest(config="conf"))
     assert len(seat.store.view.configs) == len(seat.store.view.secrets) == 0

@@ -1,4 +1,4 @@
-"""The loops that keep services hear of tasks late, and of many that they need not look at."""
+"""Service controllers handle task changes that arrive late, and skip irrelevant ones."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.store.lone_consensus import LoneConsensus
 
 
 class Loop(ReplicatedLoop):
-    """Counts its looks."""
+    """Counts its reconciliations."""
 
     looks = 0
 
@@ -39,16 +39,16 @@ class Loop(ReplicatedLoop):
 
 
 @pytest.fixture
-async def loop() -> AsyncIterator[Loop]:
-    """Give a loop that has just made the two tasks of s1."""
+async def controller() -> AsyncIterator[Loop]:
+    """Yield a controller that has just created the two tasks of s1."""
     store = LoneConsensus().new_store()
     async with store.update() as tx:
         tx.nodes.create(node("n1"))
         tx.services.create(service("s1", service_spec("web", replicas=2)))
-    loop = Loop(store, HandClock(), IdSource(random.Random(1)))
-    running = asyncio.create_task(loop.run())
+    controller = Loop(store, HandClock(), IdSource(random.Random(1)))
+    running = asyncio.create_task(controller.run())
     await settle()
-    yield loop
+    yield controller
     running.cancel()
 
 
@@ -59,50 +59,50 @@ async def assign(store: Store, task_id: str) -> None:
     await settle()
 
 
-async def test_a_task_moves_on_that_was_given_a_node_while_this_was_being_drained(
-    loop: Loop,
+async def test_a_task_assigned_to_a_draining_node_is_replaced(
+    controller: Loop,
 ) -> None:
-    first, _ = loop.store.view.tasks
-    async with loop.store.update() as tx:
+    first, _ = controller.store.view.tasks
+    async with controller.store.update() as tx:
         with tx.nodes.edit("n1") as row:
             row.spec.availability = AVAILABILITY_DRAIN
     await settle()
-    await assign(loop.store, first.id)
-    assert len(loop.store.view.tasks) == 3
-    assert not keeps_slot(loop.store.view.tasks.get(first.id))
+    await assign(controller.store, first.id)
+    assert len(controller.store.view.tasks) == 3
+    assert not keeps_slot(controller.store.view.tasks.get(first.id))
 
 
-async def test_a_service_is_looked_at_once_to_make_its_tasks_and_give_them_nodes(
-    loop: Loop,
+async def test_creating_and_assigning_tasks_takes_one_reconciliation(
+    controller: Loop,
 ) -> None:
-    for row in list(loop.store.view.tasks):
-        await assign(loop.store, row.id)
-    assert loop.looks == 1
+    for row in list(controller.store.view.tasks):
+        await assign(controller.store, row.id)
+    assert controller.looks == 1
 
 
-async def test_a_task_too_many_goes(loop: Loop) -> None:
-    async with loop.store.update() as tx:
-        tx.tasks.create(task("t3", of=loop.store.view.services.get("s1"), slot=3))
+async def test_a_surplus_task_is_removed(controller: Loop) -> None:
+    async with controller.store.update() as tx:
+        tx.tasks.create(task("t3", of=controller.store.view.services.get("s1"), slot=3))
     await settle()
-    assert sum(map(keeps_slot, loop.store.view.tasks)) == 2
+    assert sum(map(keeps_slot, controller.store.view.tasks)) == 2
 
 
-async def test_who_waits_for_a_task_on_a_node_that_is_down_starts_when_the_node_is_back(
-    loop: Loop,
+async def test_a_dependent_service_starts_when_its_dependencys_node_recovers(
+    controller: Loop,
 ) -> None:
     db = service("s2", service_spec("db"))
     db.spec.stateful.replicas = 1
     web = service("s3", service_spec("shop", replicas=1))
     web.spec.depends_on.add(service="db", condition=DEPENDENCY_CONDITION_STARTED)
-    async with loop.store.update() as tx:
+    async with controller.store.update() as tx:
         tx.nodes.create(node("n2", state=NODE_STATE_DOWN))
         tx.services.create(db)
         tx.tasks.create(task("t9", of=db, on="n2", state=TASK_STATE_RUNNING))
         tx.services.create(web)
     await settle()
-    assert not loop.store.view.tasks.by("service_id", "s3")
-    async with loop.store.update() as tx:
+    assert not controller.store.view.tasks.by("service_id", "s3")
+    async with controller.store.update() as tx:
         with tx.nodes.edit("n2") as row:
             row.status.state = NODE_STATE_READY
     await settle()
-    assert loop.store.view.tasks.by("service_id", "s3")
+    assert controller.store.view.tasks.by("service_id", "s3")

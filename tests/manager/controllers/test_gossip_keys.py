@@ -34,7 +34,7 @@ async def test_the_swarms_keys_are_rotated_step_by_step() -> None:
     assert len({*keys}) == len(keys)
 
 
-async def test_a_swarm_from_before_there_was_gossip_gets_a_key() -> None:
+async def test_a_swarm_without_gossip_keys_gets_one() -> None:
     seat = await leading_seat()
     async with seat.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
@@ -43,14 +43,14 @@ async def test_a_swarm_from_before_there_was_gossip_gets_a_key() -> None:
     assert ids(seat) == ([1], 1)
 
 
-async def test_looking_when_nothing_is_due_writes_nothing() -> None:
+async def test_nothing_is_written_when_no_rotation_is_due() -> None:
     seat = await leading_seat()
     before = seat.store.index
     await GossipKeyDuty(seat).look()
     assert seat.store.index == before
 
 
-async def test_who_was_removed_knows_no_key_a_few_minutes_later() -> None:
+async def test_a_removed_nodes_keys_are_retired_within_minutes() -> None:
     clock = StoppedClock()
     seat = await leading_seat(clock)
     async with seat.store.update() as tx:

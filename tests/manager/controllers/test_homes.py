@@ -1,4 +1,4 @@
-"""A task is placed where its volumes are, and says what it waits for there."""
+"""A task is scheduled on the node that has its volumes, or reports why it is pending."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def db_task(task_id: str = "t1") -> Task:
     return row
 
 
-async def test_the_first_task_decides_where_its_volume_is(manager: Manager) -> None:
+async def test_the_first_task_binds_its_volume_to_a_node(manager: Manager) -> None:
     await put(manager.store, nodes=[builders.node("a")], volumes=[DATA], tasks=[db_task()])
     await settle()
     [own] = [row for row in manager.store.view.volumes if row.service_id]
@@ -39,14 +39,14 @@ async def test_the_first_task_decides_where_its_volume_is(manager: Manager) -> N
     assert dict(manager.task("t1").volumes) == {"data": own.id}
 
 
-async def test_a_later_task_goes_there_however_empty_other_nodes_are(manager: Manager) -> None:
+async def test_a_later_task_is_scheduled_on_its_volumes_node(manager: Manager) -> None:
     nodes = [builders.node(name) for name in ("a", "b", "c")]
     await put(manager.store, nodes=nodes, volumes=[DATA, of_slot("b")], tasks=[db_task()])
     await settle()
     assert manager.task("t1").node_id == "b"
 
 
-async def test_a_task_goes_where_the_driver_of_its_volume_is(manager: Manager) -> None:
+async def test_a_task_is_scheduled_on_a_node_with_its_volume_driver(manager: Manager) -> None:
     nodes = [builders.node("a"), builders.node("b")]
     nodes[0].description.plugins.append("volume/local")
     nodes[1].description.plugins.extend(["volume/local", "volume/nfs"])
@@ -73,7 +73,7 @@ async def test_a_task_goes_where_the_driver_of_its_volume_is(manager: Manager) -
          "hold the data)"),
     ],
 )  # fmt: skip
-async def test_a_task_that_waits_for_its_volume_s_node_says_what_would_help(
+async def test_a_task_that_waits_for_its_volumes_node_reports_a_remedy(
     manager: Manager, where: str, reason: str
 ) -> None:
     b = builders.node("b", state=NODE_STATE_DOWN if where == "down" else NODE_STATE_READY)
@@ -86,7 +86,9 @@ async def test_a_task_that_waits_for_its_volume_s_node_says_what_would_help(
     assert manager.task("t1").pending_reason == reason
 
 
-async def test_of_tasks_with_a_pinned_volume_one_is_placed_first(manager: Manager) -> None:
+async def test_one_task_with_a_pinned_volume_is_scheduled_before_the_others(
+    manager: Manager,
+) -> None:
     pinned = Volume(id="v-data", spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_PINNED))
     tasks = [db_task(f"t{n}") for n in range(4)]
     for slot, task in enumerate(tasks, start=1):

@@ -1,4 +1,4 @@
-"""The allocator and the scheduler over a real store whose log is a list."""
+"""The allocator and the scheduler, on a real store without Raft."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.manager.hand_clock import HandClock, settle
 
 
 class Manager:
-    """A store, and how often it was written to."""
+    """A store with the placement controllers and a commit counter."""
 
     def __init__(self) -> None:
         self.clock = HandClock()
@@ -109,7 +109,7 @@ async def test_more_tasks_than_fit_into_one_entry_are_placed_in_turn(manager: Ma
     assert manager.nodes_of_tasks() == {"a": 1200}
 
 
-async def test_a_waiting_task_is_placed_when_another_leaves_room(manager: Manager) -> None:
+async def test_a_pending_task_is_scheduled_when_resources_are_freed(manager: Manager) -> None:
     async with manager.store.update() as tx:
         tx.nodes.create(node("a", cpus=1))
         create(tx, service("web"), new("t1", cpus=1), new("t2", cpus=1))
@@ -125,7 +125,7 @@ async def test_a_waiting_task_is_placed_when_another_leaves_room(manager: Manage
     assert manager.task("t2").pending_reason == ""
 
 
-async def test_that_tasks_begin_to_wait_is_told_once_for_each_service(manager: Manager) -> None:
+async def test_unschedulable_tasks_record_one_event_per_service(manager: Manager) -> None:
     async with manager.store.update() as tx:
         tx.nodes.create(node("a", cpus=1))
         create(tx, service("web"), *(new(f"t{i}", cpus=2) for i in range(3)))
@@ -138,7 +138,7 @@ async def test_that_tasks_begin_to_wait_is_told_once_for_each_service(manager: M
     assert event.message == manager.task("t3").pending_reason
 
 
-async def test_a_node_that_comes_or_is_activated_gets_what_waits(manager: Manager) -> None:
+async def test_pending_tasks_are_scheduled_when_a_node_becomes_active(manager: Manager) -> None:
     async with manager.store.update() as tx:
         create(tx, service("web"), new("t1"), new("t2", on="b"))
     await settle()
@@ -154,7 +154,7 @@ async def test_a_node_that_comes_or_is_activated_gets_what_waits(manager: Manage
     assert manager.nodes_of_tasks() == {"b": 2}
 
 
-async def test_an_exhausted_network_is_told_of_once_and_ends_when_an_address_is_free(
+async def test_an_exhausted_network_records_one_event_and_reuses_freed_addresses(
     manager: Manager,
 ) -> None:
     async with manager.store.update() as tx:
@@ -171,7 +171,7 @@ async def test_an_exhausted_network_is_told_of_once_and_ends_when_an_address_is_
     assert [event.reason for event in manager.store.view.events] == ["NoAddress"]
 
 
-async def test_a_port_is_handed_on_when_its_service_is_gone(manager: Manager) -> None:
+async def test_a_port_is_reallocated_when_its_service_is_deleted(manager: Manager) -> None:
     async with manager.store.update() as tx:
         create(tx, service("old", mesh(80)), service("new", mesh(80)))
     await settle()
@@ -185,7 +185,7 @@ async def test_a_port_is_handed_on_when_its_service_is_gone(manager: Manager) ->
     assert manager.store.view.services.get("new").allocation_error == ""
 
 
-async def test_subnets_are_cut_from_the_clusters_own_pools(manager: Manager) -> None:
+async def test_subnets_are_allocated_from_the_clusters_address_pools(manager: Manager) -> None:
     async with manager.store.update() as tx:
         cluster = Cluster(id="c")
         cluster.spec.address_pools.append("192.168.0.0/16")
@@ -195,7 +195,7 @@ async def test_subnets_are_cut_from_the_clusters_own_pools(manager: Manager) -> 
     assert manager.store.view.networks.get("id-back").subnet == "192.168.0.0/24"
 
 
-async def test_a_network_gets_no_subnet_that_a_node_has_for_something_else(
+async def test_a_network_gets_no_subnet_that_overlaps_a_host_subnet(
     manager: Manager,
 ) -> None:
     here = node("a")
@@ -220,7 +220,7 @@ async def test_a_network_gets_no_subnet_that_a_node_has_for_something_else(
     assert manager.store.view.networks.get("id-back").subnet == "10.9.0.0/24"
 
 
-async def test_nothing_is_written_once_everything_is_in_place(manager: Manager) -> None:
+async def test_nothing_is_written_in_a_steady_state(manager: Manager) -> None:
     async with manager.store.update() as tx:
         tx.nodes.create(node("a", cpus=1))
         tx.networks.create(network("back"))

@@ -1,4 +1,4 @@
-"""A node holds what its tasks need, and nothing that only other nodes need."""
+"""A node is assigned what its tasks need, and nothing that only other nodes need."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_a_node_without_a_task_that_needs_it_never_holds_a_secret() -> None:
     assert ("secrets", "x1") not in held
 
 
-def test_a_secret_goes_when_the_last_task_that_needs_it_has_ended() -> None:
+def test_a_secret_is_removed_when_its_last_task_has_finished() -> None:
     before = held_by("w1", view_with(needy("t1", "w1", TASK_STATE_RUNNING)), NOBODY)
     after = held_by("w1", view_with(needy("t1", "w1", TASK_STATE_FAILED)), NOBODY)
     diff = difference(before, after, 4)
@@ -69,7 +69,7 @@ def test_a_secret_goes_when_the_last_task_that_needs_it_has_ended() -> None:
     assert (diff.applies_to, diff.results_in) == (4, 5)
 
 
-def test_what_follows_in_place_is_given_the_newest_version_and_told_which_it_is() -> None:
+def test_a_live_reference_gets_the_newest_version() -> None:
     task = builders.task("t1", on="w1", state=TASK_STATE_RUNNING)
     live = FileReference(name="conf", on_change=FILE_CHANGE_LIVE)
     task.spec.containers[0].configs.append(live)
@@ -88,7 +88,7 @@ def test_what_follows_in_place_is_given_the_newest_version_and_told_which_it_is(
 
 
 @pytest.mark.parametrize("field", ["version", "updated_at_ms"])
-def test_what_only_the_store_counts_is_no_change(field: str) -> None:
+def test_store_metadata_changes_cause_no_diff(field: str) -> None:
     before, after = needy("t1", "w1"), needy("t1", "w1")
     setattr(after, field, 7)
     assert difference({("tasks", "t1"): before}, {("tasks", "t1"): after}, 1) is None
@@ -105,7 +105,7 @@ TASKS = st.dictionaries(st.integers(0, 8), st.integers(1, 3))
 
 
 @given(before=TASKS, after=TASKS)
-def test_a_set_and_then_diffs_lead_to_what_is_held(
+def test_applying_a_set_and_a_diff_gives_the_current_assignments(
     before: dict[int, int], after: dict[int, int]
 ) -> None:
     agent: dict[tuple[str, str], Assignment] = {}
@@ -124,7 +124,7 @@ def test_a_set_and_then_diffs_lead_to_what_is_held(
     st.lists(st.tuples(st.integers(0, 5), st.sampled_from(["w1", "w2"])), max_size=8),
     st.lists(st.integers(0, 9), max_size=8),
 )
-def test_what_is_added_task_by_task_is_what_a_node_must_hold(
+def test_incremental_additions_match_a_full_recomputation(
     before: list[tuple[int, str]], added: list[int]
 ) -> None:
     tasks = {f"t{number}": needy(f"t{number}", on) for number, on in before}
@@ -144,7 +144,7 @@ def test_what_is_added_task_by_task_is_what_a_node_must_hold(
 @pytest.mark.parametrize(
     "task",
     [None, needy("t", "w2"), needy("t", "w1", TASK_STATE_FAILED)],
-    ids=["forgotten", "another node's", "ended"],
+    ids=["deleted", "another node's", "ended"],
 )
-def test_a_task_that_takes_something_away_is_no_addition(task: Task | None) -> None:
+def test_a_change_that_can_remove_assignments_is_not_incremental(task: Task | None) -> None:
     assert not only_adds("w1", [task])

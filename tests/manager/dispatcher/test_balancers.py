@@ -1,4 +1,4 @@
-"""Nodes are told of services that they answer for or can reach, and of no other."""
+"""A node receives only the services that it publishes or can reach."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def small_view() -> View:
     return view
 
 
-def test_a_node_hears_of_mesh_ports_and_of_who_is_on_its_networks() -> None:
+def test_a_node_receives_mesh_ports_and_the_services_on_its_networks() -> None:
     balancers, concerned = followed(small_view())
     assert told(balancers) == ["web"]
     assert told(balancers, "back") == ["db", "web"]
@@ -90,7 +90,7 @@ def test_a_service_is_plaintext_only_if_no_task_is_on_an_encrypted_network() -> 
     assert not is_plaintext()
 
 
-def test_a_balancer_says_how_a_service_is_reached_and_called() -> None:
+def test_endpoints_include_a_services_addresses_and_names() -> None:
     view = view_of_a_stack()
     (balancer,) = followed(view)[0].told_on(["id-back"])
     assert (balancer.name, balancer.stack) == ("db", "shop")
@@ -118,7 +118,7 @@ def view_of_a_stack() -> View:
     return view
 
 
-def test_a_change_of_an_inner_service_concerns_its_networks_alone() -> None:
+def test_a_change_to_an_internal_service_affects_only_its_networks() -> None:
     view = small_view()
     balancers, _ = followed(view)
     ready = task("t1", view.services.get("db"), "n1", "back")
@@ -128,7 +128,7 @@ def test_a_change_of_an_inner_service_concerns_its_networks_alone() -> None:
     assert balancers.follow(view, [Commit(3, (change,))]) == Concerned(), "nothing is new"
 
 
-def test_a_service_that_goes_is_forgotten() -> None:
+def test_a_deleted_service_is_dropped() -> None:
     view = small_view()
     balancers, _ = followed(view)
     gone = view.services.get("db")
@@ -138,7 +138,7 @@ def test_a_service_that_goes_is_forgotten() -> None:
     assert told(balancers, "back") == ["web"]
 
 
-def test_what_a_node_says_of_itself_touches_no_route_but_its_address_does() -> None:
+def test_a_node_status_change_affects_no_routes() -> None:
     view = small_view()
     balancers, _ = followed(view)
     view.tasks.put("t1", task("t1", view.services.get("web"), "n1", "front"))
@@ -150,7 +150,7 @@ def test_what_a_node_says_of_itself_touches_no_route_but_its_address_does() -> N
     assert balancers.follow(view, [Commit(3, (change,))]) == Concerned()
 
 
-def test_a_task_is_left_out_while_its_node_is_down_unless_nobody_else_is_left() -> None:
+def test_tasks_on_down_nodes_are_omitted_unless_no_others_remain() -> None:
     view = small_view()
     view.nodes.put("n2", Node(id="n2"))
     for number in (1, 2):
@@ -174,7 +174,7 @@ def test_a_task_is_left_out_while_its_node_is_down_unless_nobody_else_is_left() 
     assert becomes("n2", NODE_STATE_READY) == (there, ["t1", "t2"])
 
 
-async def test_only_nodes_on_a_network_are_told_of_its_services(swarm: Swarm) -> None:
+async def test_only_nodes_on_a_network_receive_its_services(swarm: Swarm) -> None:
     db = service("db", "back")
     await put(swarm.seat.store, networks=[network("back")], services=[db])
     await put(swarm.seat.store, tasks=[task("t1", db, "w1", "back")])
@@ -204,7 +204,7 @@ async def test_the_first_task_on_a_network_brings_its_services(swarm: Swarm) -> 
     assert gone == {("tasks", "t1"), ("networks", "id-back"), ("service_endpoints", "db")}
 
 
-async def test_another_selector_leads_to_other_tasks_at_once(swarm: Swarm) -> None:
+async def test_a_selector_change_updates_the_backends_immediately(swarm: Swarm) -> None:
     blue, green = service("blue", "back"), service("green", "back")
     rows = []
     for row in (blue, green):
@@ -231,7 +231,7 @@ async def test_another_selector_leads_to_other_tasks_at_once(swarm: Swarm) -> No
     assert dict(told.service_endpoints.balancer.ports[0].targets) == {"green": 8080}
 
 
-async def test_a_node_is_told_of_policies_about_its_tasks_as_who_is_there_changes(
+async def test_a_node_receives_the_policies_that_select_its_tasks(
     swarm: Swarm,
 ) -> None:
     db = service("db", "back")

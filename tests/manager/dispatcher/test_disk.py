@@ -1,4 +1,4 @@
-"""What a node says of its disk is stored, told once, and keeps new tasks away."""
+"""A node's disk pressure is stored, and each change records one event."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.manager.stopped_clock import settle
 FULL = "0.5 GiB of 20.0 GiB are free at /d"
 
 
-async def test_a_full_disk_is_stored_and_told_once(swarm: Swarm) -> None:
+async def test_disk_pressure_is_stored_and_each_change_records_one_event(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     for pressure in ("", FULL, FULL, ""):
         agent.say(disk=DiskReport(pressure=pressure))
@@ -21,6 +21,6 @@ async def test_a_full_disk_is_stored_and_told_once(swarm: Swarm) -> None:
         if event.reason.startswith("Disk")
     ]
     assert told == [
-        ("DiskPressure", f"takes no new tasks: {FULL}"),
-        ("DiskRoom", "its disk has room again"),
+        ("DiskPressure", f"not accepting new tasks: {FULL}"),
+        ("DiskRoom", "disk pressure has ended"),
     ]

@@ -1,4 +1,4 @@
-"""A node whose engine falls silent takes no tasks at once, and is down after a while."""
+"""A node with an unresponsive engine gets no new tasks, and is down after a grace period."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.manager.stopped_clock import settle
 
 PERIOD_S = 2.0
 GRACE_S = ManagerSettings().engine_grace_s
-SILENT = EngineReport(silence="the engine of w1 does not answer")
+SILENT = EngineReport(silence="the engine of w1 is not responding")
 
 
 def row(swarm: Swarm) -> Node:
@@ -25,7 +25,7 @@ async def beat_for(swarm: Swarm, agent: FakeAgent, seconds: float) -> None:
         agent.beat(swarm.seat.now_ms)
 
 
-async def test_an_engine_that_starts_again_moves_no_task(swarm: Swarm) -> None:
+async def test_an_engine_restart_does_not_mark_the_node_down(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     agent.say(engine=SILENT)
     await beat_for(swarm, agent, GRACE_S - PERIOD_S)
@@ -35,7 +35,7 @@ async def test_an_engine_that_starts_again_moves_no_task(swarm: Swarm) -> None:
     assert (row(swarm).status.state, takes_new_tasks(row(swarm))) == (NODE_STATE_READY, True)
 
 
-async def test_a_node_whose_engine_has_died_is_down_until_it_answers(swarm: Swarm) -> None:
+async def test_a_node_with_a_dead_engine_is_down_until_the_engine_responds(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     agent.say(engine=SILENT)
     await beat_for(swarm, agent, GRACE_S + 2 * PERIOD_S)
@@ -44,7 +44,7 @@ async def test_a_node_whose_engine_has_died_is_down_until_it_answers(swarm: Swar
     agent.hang_up()
     await settle()
     agent = await swarm.connect("w1")
-    assert row(swarm).status.state == NODE_STATE_DOWN, "a Hello says nothing of the engine"
+    assert row(swarm).status.state == NODE_STATE_DOWN, "a Hello has no engine state"
     agent.say(engine=EngineReport())
     await beat_for(swarm, agent, PERIOD_S)
     assert row(swarm).status.state == NODE_STATE_READY

@@ -5,7 +5,7 @@ from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
 from swarmpy.store.view import View
 
 
-def test_a_node_is_told_a_few_others_managers_first() -> None:
+def test_a_node_gets_a_few_seed_addresses_with_managers_first() -> None:
     view = View()
     for number in range(20):
         node = Node(id=f"n{number}", status=NodeStatus(gossip_address=f"n{number}:7947"))

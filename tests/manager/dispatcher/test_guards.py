@@ -1,4 +1,4 @@
-"""Network policies are followed at the cost of what changed."""
+"""Network policies are recompiled incrementally."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def swarm(tasks: int) -> View:
 
 
 @pytest.mark.parametrize("tasks", [STACKS, 10 * STACKS])
-def test_a_task_that_comes_costs_its_own_stack_s_policy_however_many_there_are(
+def test_a_new_task_recompiles_only_its_stacks_policy(
     tasks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     view, guards = swarm(tasks), Guards()
@@ -103,7 +103,7 @@ def anything(rng: random.Random, view: View) -> RowChange:
     return change(view, table, row_id, policy(number, *peers, port=rng.choice(["", "http"])))
 
 
-def test_guards_that_follow_are_those_that_begin_anew() -> None:
+def test_incremental_updates_match_a_full_recompilation() -> None:
     rng, view, following = random.Random(7), swarm(60), Guards()
     following.follow(view, [Commit(1, resync=True)])
     for index in range(150):
@@ -113,5 +113,5 @@ def test_guards_that_follow_are_those_that_begin_anew() -> None:
         anew.follow(view, [Commit(index, resync=True)])
         everywhere = {held.address.split("/")[0] for row in view.tasks for held in row.addresses}
         told = {one.id: one for one in following.about(everywhere)}
-        assert told, "nobody is guarded"
+        assert told, "no policy selects any task"
         assert told == {one.id: one for one in anew.about(everywhere)}, (index, news)

@@ -1,4 +1,4 @@
-"""A task that is to stop is told when no node sends it anything new any more."""
+"""An agent is notified once no node routes new requests to its stopping task."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ALONE = builders.service("s2", builders.service_spec("batch"))
 
 
 async def stop_a_task(swarm: Swarm, service: Service = PUBLISHED) -> None:
-    """Let a task run on w1, then stop it."""
+    """Run a task on w1, then stop it."""
     running = builders.task("t1", of=service, on="w1", state=TASK_STATE_RUNNING)
     running.status.ports.append(PortBinding(target=80, host_port=30000))
     await put(swarm.seat.store, services=[service], tasks=[running])
@@ -39,12 +39,12 @@ def left(agent: FakeAgent) -> list[str]:
 
 
 async def follow(agent: FakeAgent) -> None:
-    """Say what an agent does once its routes are as it was told."""
+    """Acknowledge the last diff, as an agent does once it has updated its routes."""
     agent.say(routes_index=agent.last("diff").routes_index)
     await settle()
 
 
-async def test_a_task_has_left_when_every_node_follows_and_not_before(swarm: Swarm) -> None:
+async def test_a_task_is_drained_only_when_every_node_has_acknowledged(swarm: Swarm) -> None:
     here, there = await swarm.connect("w1"), await swarm.connect("w2")
     await stop_a_task(swarm)
     await follow(here)
@@ -54,25 +54,25 @@ async def test_a_task_has_left_when_every_node_follows_and_not_before(swarm: Swa
     assert left(there) == []
 
 
-async def test_nobody_waits_for_nodes_that_never_knew_of_it(swarm: Swarm) -> None:
+async def test_nodes_that_never_routed_to_the_task_are_not_awaited(swarm: Swarm) -> None:
     here = await swarm.connect("w1")
     await swarm.connect("w2")
     await stop_a_task(swarm, ALONE)
     assert left(here) == ["t1"]
 
 
-async def test_a_node_that_is_out_of_touch_is_waited_for_until_it_is_down(swarm: Swarm) -> None:
+async def test_a_ready_node_without_a_session_is_awaited(swarm: Swarm) -> None:
     here = await swarm.connect("w1")
     await stop_a_task(swarm)
     await follow(here)
-    assert left(here) == [], "w2 may route as it was told by another manager"
+    assert left(here) == [], "w2 may still use another leader's routes"
     back = await swarm.connect("w2")
     back.say(routes_index=back.last("assignments").routes_index)
     await settle()
     assert left(here) == ["t1"]
 
 
-def test_what_is_waited_for_too_long_is_forgotten() -> None:
+def test_an_expired_drain_is_dropped() -> None:
     leaving = Leaving()
     leaving.begin(1, [builders.task("t1")], {"w1"}, now_s=0)
     leaving.begin(2, [builders.task("t2")], {"w1"}, now_s=60)

@@ -1,4 +1,4 @@
-"""A node is down after three silent periods, not earlier, and up with its next word."""
+"""A node is down after exactly three missed heartbeats, and ready again with its next message."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def test_heartbeats_keep_a_node_up_and_are_never_stored(swarm: Swarm) -> N
     assert swarm.seat.store.index == before
 
 
-async def test_a_node_that_speaks_again_is_up_again(swarm: Swarm) -> None:
+async def test_a_down_node_is_ready_after_its_next_heartbeat(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(4 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
@@ -65,37 +65,37 @@ async def test_a_node_that_speaks_again_is_up_again(swarm: Swarm) -> None:
     assert told(swarm, "w1")[-2:] == ["NodeDown", "NodeReady"]
 
 
-async def test_a_node_that_comes_back_is_up_with_its_hello(swarm: Swarm) -> None:
+async def test_a_reconnecting_node_is_ready_after_its_hello(swarm: Swarm) -> None:
     await swarm.clock.advance(TAKEOVER_S + PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
     await swarm.connect("w1")
     assert state_of(swarm, "w1") == NODE_STATE_READY
 
 
-async def test_a_new_leader_waits_longer_for_nodes_that_it_never_heard(swarm: Swarm) -> None:
+async def test_a_new_leader_waits_longer_for_nodes_that_have_not_connected(swarm: Swarm) -> None:
     await swarm.clock.advance(TAKEOVER_S - PERIOD_S)
     assert state_of(swarm, "w1") != NODE_STATE_DOWN
     await swarm.clock.advance(2 * PERIOD_S)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
 
 
-async def test_a_leader_that_was_stopped_itself_declares_nobody_down(swarm: Swarm) -> None:
+async def test_a_stalled_leader_marks_no_node_down(swarm: Swarm) -> None:
     await swarm.connect("w1")
     await swarm.clock.oversleep(60)
     assert state_of(swarm, "w1") == NODE_STATE_READY
     await swarm.clock.advance(4 * PERIOD_S)
-    assert state_of(swarm, "w1") == NODE_STATE_DOWN, "but it listens anew from then on"
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the timeout restarts after the stall"
 
 
 @pytest.mark.parametrize(
     ("stored", "quiet_s", "connected", "expected"),
     [
-        pytest.param(NODE_STATE_UNKNOWN, 1.0, True, NODE_STATE_READY, id="first word"),
+        pytest.param(NODE_STATE_UNKNOWN, 1.0, True, NODE_STATE_READY, id="first message"),
         pytest.param(NODE_STATE_UNKNOWN, 1.0, False, None, id="grace under a new leader"),
         pytest.param(NODE_STATE_UNKNOWN, 6.0, False, NODE_STATE_DOWN, id="grace is over"),
         pytest.param(NODE_STATE_READY, 5.9, True, None, id="not quite silent enough"),
         pytest.param(NODE_STATE_READY, 6.0, True, NODE_STATE_DOWN, id="silent on an open stream"),
-        pytest.param(NODE_STATE_DOWN, 60.0, False, None, id="known already"),
+        pytest.param(NODE_STATE_DOWN, 60.0, False, None, id="already down"),
     ],
 )
 def test_only_differences_are_stored(
@@ -117,7 +117,7 @@ def test_only_differences_are_stored(
 
 
 async def gossip_about(swarm: Swarm, nodes: int) -> FakeGossip:
-    """Connect w1, w2 ...; everybody gossips, and is known to the leader."""
+    """Connect w1, w2 and so on, and add them all to the leader's gossip membership."""
     neighbours = swarm.seat.neighbours
     assert isinstance(neighbours, FakeNeighbours)
     ring = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
@@ -132,7 +132,7 @@ async def gossip_about(swarm: Swarm, nodes: int) -> FakeGossip:
 
 
 @pytest.mark.parametrize("state", [GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT], ids=["dead", "left"])
-async def test_a_node_that_gossip_calls_gone_is_down_after_one_period(
+async def test_a_node_that_gossip_reports_gone_is_down_after_one_period(
     swarm: Swarm, state: GossipState.ValueType
 ) -> None:
     gossip = await gossip_about(swarm, 1)
@@ -143,7 +143,7 @@ async def test_a_node_that_gossip_calls_gone_is_down_after_one_period(
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
 
 
-async def test_a_node_that_speaks_is_up_whatever_gossip_says(swarm: Swarm) -> None:
+async def test_heartbeats_override_gossip(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     gossip = await gossip_about(swarm, 0)
     FakeNeighbours(gossip, "w1", "w1:7947").set_keys(swarm.seat.neighbours.keys)
@@ -161,20 +161,18 @@ async def test_an_uncertain_death_waits_for_heartbeats(swarm: Swarm) -> None:
     assert state_of(swarm, "w1") == NODE_STATE_READY
 
 
-async def test_gossip_is_not_believed_when_it_calls_many_dead_at_once(swarm: Swarm) -> None:
+async def test_gossip_is_ignored_when_it_reports_many_deaths_at_once(swarm: Swarm) -> None:
     gossip = await gossip_about(swarm, 5)
     for name in ("w1", "w2", "w3"):
         gossip.kill(name)
     await swarm.clock.advance(2 * PERIOD_S)
     assert [state_of(swarm, name) for name in ("w1", "w2", "w3")] == [NODE_STATE_READY] * 3
     await swarm.clock.advance(2 * PERIOD_S)
-    assert state_of(swarm, "w1") == NODE_STATE_DOWN, "but heartbeats are"
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the heartbeat timeout still applies"
 
 
 @pytest.mark.parametrize(("skew_ms", "events"), [(4_000, 0), (6_000, 1), (-6_000, 1)])
-async def test_people_are_told_once_of_a_clock_that_is_far_off(
-    swarm: Swarm, skew_ms: int, events: int
-) -> None:
+async def test_clock_skew_records_one_event(swarm: Swarm, skew_ms: int, events: int) -> None:
     agent = await swarm.connect("w1")
     for _ in range(3):
         agent.beat(swarm.seat.now_ms + skew_ms)

@@ -1,4 +1,4 @@
-"""Whom a commit wakes: a swarm has many nodes, and most changes concern few of them."""
+"""A commit wakes only the sessions that it can affect."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def config(number: int, name: str = "conf") -> Config:
 
 
 async def seat_of_two() -> Seat:
-    """Return a seat with nodes w1 and w2; the task of w1 follows config `conf` in place."""
+    """Return a context with nodes w1 and w2. The task on w1 has a live reference to `conf`."""
     seat = await leading_seat()
     live = FileReference(name="conf", target="/etc/conf/it", on_change=FILE_CHANGE_LIVE)
     spec = builders.service_spec("web")
@@ -34,7 +34,7 @@ async def seat_of_two() -> Seat:
 
 
 async def woken_by(seat: Seat, **rows: Iterable[Any]) -> int:
-    """Return how many of the two nodes new rows wake, once both know all there is."""
+    """Return how many of two up-to-date sessions are woken by storing these objects."""
     roster = Roster(seat)
     with roster.opened(worker("w1")) as one, roster.opened(worker("w2")) as other:
         for session in (one, other):
@@ -46,22 +46,22 @@ async def woken_by(seat: Seat, **rows: Iterable[Any]) -> int:
 
 
 @pytest.mark.parametrize(
-    ("there", "new", "woken"),
+    ("existing", "new", "woken"),
     [
-        pytest.param([config(1)], config(1, "other"), 0, id="nobody uses it"),
-        pytest.param([config(1)], config(2), 1, id="one follows it"),
-        pytest.param([], config(1), 2, id="some may wait for it"),
+        pytest.param([config(1)], config(1, "other"), 0, id="unreferenced"),
+        pytest.param([config(1)], config(2), 1, id="new version of a live config"),
+        pytest.param([], config(1), 2, id="first version of a referenced config"),
     ],
 )
 async def test_a_new_config_wakes_only_nodes_that_may_need_it(
-    there: list[Config], new: Config, woken: int
+    existing: list[Config], new: Config, woken: int
 ) -> None:
     seat = await seat_of_two()
-    await put(seat.store, configs=there)
+    await put(seat.store, configs=existing)
     assert await woken_by(seat, configs=[new]) == woken
 
 
-async def test_a_new_secret_wakes_all_for_routers_may_show_the_certificate_in_it() -> None:
+async def test_a_new_secret_wakes_every_session_because_it_may_hold_a_certificate() -> None:
     seat = await seat_of_two()
     secret = Secret(id="tls1", number=1, spec=SecretSpec(name="tls.1"))
     assert await woken_by(seat, secrets=[secret]) == 2

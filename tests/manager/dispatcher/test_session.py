@@ -1,4 +1,4 @@
-"""An agent first learns everything that it must hold, then only what changes."""
+"""An agent first receives its full assignment set, and then only diffs."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def assign(seat: Seat, task_id: str, node_id: str) -> None:
     )
 
 
-async def test_an_agent_hears_welcome_then_the_full_set_then_diffs(swarm: Swarm) -> None:
+async def test_an_agent_receives_a_welcome_then_the_full_set_then_diffs(swarm: Swarm) -> None:
     await put(swarm.seat.store, services=[WEB])
     await assign(swarm.seat, "t1", "w1")
     await swarm.clock.advance(DIFF_S)
@@ -60,7 +60,7 @@ async def test_an_agent_hears_welcome_then_the_full_set_then_diffs(swarm: Swarm)
     assert [item.task.id for item in diff.changed] == ["t2"]
 
 
-async def test_a_diff_waits_for_commits_that_come_close_together(swarm: Swarm) -> None:
+async def test_commits_in_quick_succession_are_batched_into_one_diff(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
     before = len(agent.heard)
@@ -72,7 +72,7 @@ async def test_a_diff_waits_for_commits_that_come_close_together(swarm: Swarm) -
     assert {item.task.id for item in agent.last("diff").changed} == {"t1", "t2"}
 
 
-async def test_many_agents_are_told_when_no_more_commits_come_or_they_have_come_for_long() -> None:
+async def test_a_batch_is_sent_when_commits_stop_or_the_window_ends() -> None:
     seat = await leading_seat(settings=ManagerSettings(diff_delay_per_session_s=0.5))
     await put(seat.store, nodes=[builders.node("w1"), builders.node("w2")])
     swarm = Swarm(seat)
@@ -80,7 +80,7 @@ async def test_many_agents_are_told_when_no_more_commits_come_or_they_have_come_
     serial = count()
 
     async def diffs_after(burst: int) -> list[int]:
-        """Return how many tasks are in each diff that w1 hears of a burst of so many commits."""
+        """Return the number of tasks in each diff that w1 receives for a burst of commits."""
         before = len(agents[0].heard)
         for _ in range(burst):
             for agent in agents:
@@ -96,7 +96,7 @@ async def test_many_agents_are_told_when_no_more_commits_come_or_they_have_come_
     await swarm.close()
 
 
-async def test_tasks_of_other_nodes_and_unassigned_ones_are_not_told(swarm: Swarm) -> None:
+async def test_other_nodes_tasks_and_unassigned_tasks_are_not_sent(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
     before = len(agent.heard)
@@ -108,7 +108,7 @@ async def test_tasks_of_other_nodes_and_unassigned_ones_are_not_told(swarm: Swar
     assert agent.kinds()[before:] == []
 
 
-async def test_an_agents_own_status_is_not_told_back_to_it(swarm: Swarm) -> None:
+async def test_an_agents_own_status_is_not_sent_back(swarm: Swarm) -> None:
     await assign(swarm.seat, "t1", "w1")
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
@@ -132,7 +132,7 @@ async def test_a_deleted_task_is_removed_by_a_diff(swarm: Swarm) -> None:
     assert [(gone.table, gone.id) for gone in agent.last("diff").removed] == [("tasks", "t1")]
 
 
-async def test_every_node_learns_where_a_published_port_is_answered(swarm: Swarm) -> None:
+async def test_every_node_receives_the_backends_of_a_published_port(swarm: Swarm) -> None:
     await put(swarm.seat.store, services=[WEB])
     await assign(swarm.seat, "t1", "w1")
     other = await swarm.connect("w2")
@@ -147,7 +147,7 @@ async def test_every_node_learns_where_a_published_port_is_answered(swarm: Swarm
     assert [(b.host, b.port) for b in frontend.backends] == [("w1", 40001)]
 
 
-async def test_an_agent_that_lags_is_told_the_newest_state_once(swarm: Swarm) -> None:
+async def test_a_slow_agent_receives_one_diff_to_the_latest_state(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     await swarm.clock.advance(DIFF_S)
     agent.may_read.clear()
@@ -159,11 +159,11 @@ async def test_an_agent_that_lags_is_told_the_newest_state_once(swarm: Swarm) ->
         await swarm.clock.advance(DIFF_S)
     agent.may_read.set()
     await settle()
-    assert agent.kinds()[before:] == ["diff", "diff"], "one that was under way, one for the rest"
+    assert agent.kinds()[before:] == ["diff", "diff"], "one in flight, one for the rest"
     assert len(agent.last("diff").changed) == 19
 
 
-async def test_an_agent_that_lags_far_behind_is_told_everything_anew(swarm: Swarm) -> None:
+async def test_an_agent_that_is_far_behind_receives_the_full_set(swarm: Swarm) -> None:
     many = DIFF_ENTRIES + 10
     for number in range(many):
         await assign(swarm.seat, f"old{number}", "w1")
@@ -206,7 +206,7 @@ async def test_a_new_session_of_a_node_ends_its_older_one(swarm: Swarm) -> None:
     assert "w1" in swarm.lead.roster
 
 
-async def test_sessions_end_with_the_leaders_address_when_the_lead_is_lost(swarm: Swarm) -> None:
+async def test_sessions_end_with_the_leaders_address_when_leadership_is_lost(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     swarm.lead.end()
     await settle()
@@ -221,15 +221,15 @@ async def test_a_session_must_begin_with_hello(swarm: Swarm) -> None:
     assert isinstance(agent.error, InvalidInput)
 
 
-async def test_what_a_node_says_of_itself_is_stored(swarm: Swarm) -> None:
+async def test_a_nodes_hello_is_stored(swarm: Swarm) -> None:
     await swarm.connect("w1", peer=manager_peer("w1"))
     node = swarm.seat.store.view.nodes.get("w1")
     assert node.description.hostname == "w1"
     assert node.status.address == "w1"
-    assert node.role == NODE_ROLE_MANAGER, "as its certificate says"
+    assert node.role == NODE_ROLE_MANAGER, "taken from its certificate"
 
 
-async def test_a_promoted_node_is_told_its_role(swarm: Swarm) -> None:
+async def test_a_promoted_node_receives_its_role(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     async with swarm.seat.store.update() as tx:
         with tx.nodes.edit("w1") as node:
@@ -238,7 +238,9 @@ async def test_a_promoted_node_is_told_its_role(swarm: Swarm) -> None:
     assert agent.heard[-1].role == NODE_ROLE_MANAGER
 
 
-async def test_a_demoted_manager_is_told_only_when_it_has_left_the_quorum(swarm: Swarm) -> None:
+async def test_a_demoted_manager_receives_its_role_only_after_leaving_the_quorum(
+    swarm: Swarm,
+) -> None:
     await put(swarm.seat.store, nodes=[builders.node("m2", role=NODE_ROLE_MANAGER)])
     async with swarm.seat.store.update() as tx:
         with tx.nodes.edit("m2") as node:
@@ -250,11 +252,11 @@ async def test_a_demoted_manager_is_told_only_when_it_has_left_the_quorum(swarm:
             node.spec.role = NODE_ROLE_WORKER
     await swarm.clock.advance(DIFF_S)
     assert "role" not in agent.kinds()
-    await swarm.clock.advance(1.1)  # the quorum duty notes that m2 is no member
+    await swarm.clock.advance(1.1)  # the quorum reconciler sees that m2 has left
     assert agent.last("role") == NODE_ROLE_WORKER
 
 
-async def test_every_agent_learns_the_managers_leader_first(swarm: Swarm) -> None:
+async def test_every_agent_receives_the_manager_addresses(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     assert list(agent.last("managers").api_addresses) == ["m1:2378"]
 
@@ -267,7 +269,7 @@ def test_requests_for_an_agent_that_does_not_read_are_bounded() -> None:
         session.ask(ManagerMessage())
 
 
-async def test_ended_tasks_stay_until_their_row_is_deleted(swarm: Swarm) -> None:
+async def test_finished_tasks_stay_assigned_until_they_are_deleted(swarm: Swarm) -> None:
     await put(
         swarm.seat.store,
         tasks=[builders.task("t1", of=WEB, on="w1", state=TASK_STATE_FAILED)],
@@ -276,7 +278,7 @@ async def test_ended_tasks_stay_until_their_row_is_deleted(swarm: Swarm) -> None
     assert [item.task.id for item in agent.last("assignments").items] == ["t1"]
 
 
-async def test_a_port_that_does_not_answer_on_a_node_is_stored_and_told_once(swarm: Swarm) -> None:
+async def test_a_port_that_cannot_be_opened_is_stored_and_records_one_event(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     taken = ClosedPort(protocol=PROTOCOL_TCP, port=8080, reason="address already in use")
     for ports in ([taken], [taken], []):
@@ -285,11 +287,11 @@ async def test_a_port_that_does_not_answer_on_a_node_is_stored_and_told_once(swa
         assert list(swarm.seat.store.view.nodes.get("w1").status.closed_ports) == ports
     events = [event for event in swarm.seat.store.view.events if event.reason == "PortNotOpened"]
     assert [event.message for event in events] == [
-        "port 8080/tcp does not answer here: address already in use"
+        "cannot open port 8080/tcp on this node: address already in use"
     ]
 
 
-async def test_every_agent_is_told_gossips_keys_and_whom_to_join_by(swarm: Swarm) -> None:
+async def test_every_agent_receives_the_gossip_keys_and_seed_addresses(swarm: Swarm) -> None:
     await swarm.connect("w1")
     agent = await swarm.connect("w2")
     told = agent.last("gossip")
@@ -298,7 +300,7 @@ async def test_every_agent_is_told_gossips_keys_and_whom_to_join_by(swarm: Swarm
     assert agent.kinds().count("gossip") == 1
 
 
-async def test_agents_hear_of_a_rotation_at_once(swarm: Swarm) -> None:
+async def test_agents_receive_a_key_rotation_immediately(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     async with swarm.seat.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
@@ -307,7 +309,7 @@ async def test_agents_hear_of_a_rotation_at_once(swarm: Swarm) -> None:
     assert [key.id for key in agent.last("gossip").keys.keys] == [1, 2]
 
 
-async def test_agents_hear_at_once_of_a_node_that_is_removed(swarm: Swarm) -> None:
+async def test_agents_receive_a_node_removal_immediately(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     async with swarm.seat.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
@@ -316,7 +318,7 @@ async def test_agents_hear_at_once_of_a_node_that_is_removed(swarm: Swarm) -> No
     assert list(agent.last("gossip").removed_node_ids) == ["w9"]
 
 
-async def test_agents_hear_at_once_of_another_pace(swarm: Swarm) -> None:
+async def test_agents_receive_a_gossip_profile_change_immediately(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     async with swarm.seat.store.update() as tx:
         with tx.clusters.edit("c1") as cluster:
@@ -325,7 +327,7 @@ async def test_agents_hear_at_once_of_another_pace(swarm: Swarm) -> None:
     assert agent.last("gossip").profile == "lan"
 
 
-async def test_which_network_hides_what_a_node_has_is_told_once(swarm: Swarm) -> None:
+async def test_a_network_that_overlaps_a_host_subnet_records_one_event(swarm: Swarm) -> None:
     async with swarm.seat.store.update() as tx:
         tx.networks.create(Network(id="a", spec=NetworkSpec(name="a"), subnet="10.9.0.0/24"))
         tx.networks.create(Network(id="b", spec=NetworkSpec(name="b"), subnet="10.9.1.0/24"))

@@ -1,4 +1,4 @@
-"""What agents report is stored many at a time, and nothing is believed that is not theirs."""
+"""Task statuses are stored in batches, and only from the node that runs the task."""
 
 from __future__ import annotations
 
@@ -85,18 +85,28 @@ async def test_a_report_about_another_nodes_task_is_refused(swarm: Swarm) -> Non
 @pytest.mark.parametrize(
     ("stored", "reported", "after"),
     [
-        pytest.param(TASK_STATE_RUNNING, TASK_STATE_STARTING, TASK_STATE_RUNNING, id="never back"),
         pytest.param(
-            TASK_STATE_FAILED, TASK_STATE_SHUTDOWN, TASK_STATE_FAILED, id="ended is ended"
+            TASK_STATE_RUNNING, TASK_STATE_STARTING, TASK_STATE_RUNNING, id="earlier state"
         ),
-        pytest.param(TASK_STATE_ASSIGNED, TASK_STATE_NEW, TASK_STATE_ASSIGNED, id="managers' own"),
-        pytest.param(TASK_STATE_ASSIGNED, TASK_STATE_PENDING, TASK_STATE_ASSIGNED, id="managers'"),
+        pytest.param(
+            TASK_STATE_FAILED, TASK_STATE_SHUTDOWN, TASK_STATE_FAILED, id="already terminal"
+        ),
+        pytest.param(
+            TASK_STATE_ASSIGNED, TASK_STATE_NEW, TASK_STATE_ASSIGNED, id="manager-only: new"
+        ),
+        pytest.param(
+            TASK_STATE_ASSIGNED, TASK_STATE_PENDING, TASK_STATE_ASSIGNED, id="manager-only: pending"
+        ),
         pytest.param(TASK_STATE_RUNNING, TASK_STATE_REMOVE, TASK_STATE_RUNNING, id="only desired"),
-        pytest.param(TASK_STATE_RUNNING, TASK_STATE_ORPHANED, TASK_STATE_RUNNING, id="not its own"),
-        pytest.param(TASK_STATE_RUNNING, TASK_STATE_COMPLETE, TASK_STATE_COMPLETE, id="onward"),
+        pytest.param(
+            TASK_STATE_RUNNING, TASK_STATE_ORPHANED, TASK_STATE_RUNNING, id="manager-only: orphaned"
+        ),
+        pytest.param(
+            TASK_STATE_RUNNING, TASK_STATE_COMPLETE, TASK_STATE_COMPLETE, id="later state"
+        ),
     ],
 )
-async def test_states_only_grow(
+async def test_states_only_advance(
     swarm: Swarm,
     stored: TaskState.ValueType,
     reported: TaskState.ValueType,
@@ -107,17 +117,17 @@ async def test_states_only_grow(
     agent.report("t1", reported, sequence=7)
     await swarm.clock.advance(BATCH_S)
     assert state_of(swarm, "t1") == after
-    assert agent.last("acknowledged").sequence == 7, "so that it is not sent for ever"
+    assert agent.last("acknowledged").sequence == 7, "so that the agent stops resending it"
 
 
-async def test_a_report_about_a_forgotten_task_is_acknowledged(swarm: Swarm) -> None:
+async def test_a_report_about_a_deleted_task_is_acknowledged(swarm: Swarm) -> None:
     agent = await swarm.connect("w1")
     agent.report("gone", TASK_STATE_RUNNING, sequence=3)
     await swarm.clock.advance(BATCH_S)
     assert agent.last("acknowledged").sequence == 3
 
 
-async def test_a_batch_that_lost_a_race_is_stored_with_the_next(swarm: Swarm) -> None:
+async def test_a_batch_that_conflicts_is_retried(swarm: Swarm) -> None:
     await have_task(swarm, "t1", "w1")
     agent = await swarm.connect("w1")
     store = swarm.seat.store

@@ -1,4 +1,4 @@
-"""The leader refuses a node with which the swarm has no protocol version in common."""
+"""The leader rejects a node that has no protocol version in common with the swarm."""
 
 import pytest
 
