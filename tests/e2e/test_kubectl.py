@@ -140,7 +140,7 @@ def test_an_account_sees_the_pods_of_one_namespace_and_nothing_else(
     kubectl("delete", "rolebinding", *of_shop)
     assert "(Forbidden)" in says("get", "pods", "-n", "shop")[1]
     kubectl("delete", "namespace", "shop")
-    assert "not there any more" in says("get", "pods", "-n", "shop")[1]
+    assert "no longer exists" in says("get", "pods", "-n", "shop")[1]
 
 
 def test_people_take_part_in_what_a_pod_runs(kubectl: Kubectl) -> None:

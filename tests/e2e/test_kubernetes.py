@@ -118,7 +118,7 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
 
 def test_a_cron_job_says_hello_each_minute(swarm: LocalSwarm) -> None:
     again = swarm.run("create", "-f", manifest("cronjob"))
-    assert (again.returncode, "exists already" in again.stderr) == (6, True)
+    assert (again.returncode, "already exists" in again.stderr) == (6, True)
 
     def runs() -> list[str]:
         rows = swarm.rows("cronjob", "runs", "default_showdate")

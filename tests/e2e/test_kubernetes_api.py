@@ -204,7 +204,7 @@ def test_a_manager_answers_whom_it_knows_and_as_far_as_he_may(
     refused = subprocess.run(stranger, capture_output=True, text=True, check=True).stdout
     assert refused.endswith("401"), refused
     swarm.must("kubectl", "delete", "namespace", "shop")
-    assert "not there any more" in says("get", "pods")[1]
+    assert "no longer exists" in says("get", "pods")[1]
 
 
 def test_a_browser_shows_what_there_is_and_what_a_pod_says(

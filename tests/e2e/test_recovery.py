@@ -115,7 +115,7 @@ def test_a_forced_new_cluster_renews_and_refuses_the_removed_manager(swarm: Loop
     on(swarm, 1, "init", "--force-new-cluster")
     on(swarm, 1, "start", *WAIT)
     removed = on(swarm, 2, "start", *WAIT, code=1)
-    assert "does not belong to this swarm" in removed.stderr
+    assert "is no longer a member of this swarm" in removed.stderr
     assert is_valid(swarm, 2), "it has signed its own certificate, to no effect"
     assert not LocalClient(swarm.dir(2) / "swarmpy.sock").status().ready
     assert list(node_ids(swarm)) == ["n1"]

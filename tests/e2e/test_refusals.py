@@ -187,7 +187,7 @@ def test_a_port_that_a_host_uses_itself_is_named_with_the_host(swarm: LocalSwarm
             "the reason is told",
         )
         assert "hello" in swarm.nodes[0].get(8092)
-        assert "port 8092/tcp does not answer here" in swarm.must("events")
+        assert "cannot open port 8092/tcp on this node" in swarm.must("events")
     until(lambda: "hello" in swarm.nodes[1].get(8092), 20, "the port is opened after all")
     assert "does not answer" not in swarm.must("why", "shadowed")
     swarm.must("service", "rm", "shadowed")
