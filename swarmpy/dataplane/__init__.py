@@ -1,1 +1,1 @@
-"""Service traffic: a port on every node, spread over a service's healthy tasks."""
+"""The data plane: published ports, VIPs, overlay networks and the node's DNS server."""

@@ -1,4 +1,4 @@
-"""Asks what containers ask, from where they are: through a socket made in a container's network."""
+"""Runs connectivity checks through sockets created in a container's network namespace."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from swarmpy.interfaces import Place
 
 PATIENCE_S: Final = 2.0
 AGAIN_S: Final = 1.0
-"""A question that is not answered by then is sent once more, as the kernel does with a call."""
+"""A DNS query is retransmitted after this long, as the kernel does with a SYN."""
 HANG_UP_S: Final = 0.2
-"""A router, or an engine's proxy, that finds nobody for a call hangs up so soon."""
+"""A router or an engine's proxy that has no backend closes the connection within this time."""
 SIZE_MAX_BYTES: Final = 4096
 
 
 class ContainersAsking:
-    """Implements `seams.Asking`. Whoever is not root asks from the machine's own network alone."""
+    """Sends checks from a container's network namespace. Without root, only from the host's."""
 
     async def call(self, place: Place, host: str, port: int) -> str:
         loop = asyncio.get_running_loop()
@@ -60,7 +60,7 @@ class ContainersAsking:
             except OSError as error:
                 raise NotFound(error.strerror or str(error)) from error
         if said.rcode() != dns.rcode.NOERROR:
-            raise NotFound(f"it says {dns.rcode.to_text(said.rcode())} to {name}")
+            raise NotFound(f"the server returned {dns.rcode.to_text(said.rcode())} for {name}")
         return frozenset(
             rdata.to_text()
             for rrset in said.answer
@@ -70,32 +70,32 @@ class ContainersAsking:
 
 
 def _socket(place: Place, kind: socket.SocketKind) -> socket.socket:
-    """Return a socket of the network that has this address, bound to it.
+    """Return a socket bound to the source address, in the source's network namespace.
 
     Raises:
-        Unavailable: there is none, or this process may not go there.
+        Unavailable: the namespace or address does not exist, or permission is denied.
     """
     family = socket.AF_INET6 if ":" in place.address else socket.AF_INET
     try:
         with inside(f"/proc/{place.pid}/ns/net" if place.pid else None):
             sock = socket.socket(family, kind)
     except PermissionError as error:
-        raise Unavailable("only root may ask from where containers are") from error
+        raise Unavailable("checks from a container's network require root") from error
     except OSError as error:
-        raise Unavailable(f"the container at {place.address} is not on this machine") from error
+        raise Unavailable(f"the container at {place.address} is not on this host") from error
     sock.setblocking(False)
     try:
         sock.bind((place.address, 0))
     except OSError as error:
         sock.close()
-        raise Unavailable(f"{place.address} is no address of this machine's") from error
+        raise Unavailable(f"{place.address} is not an address of this host") from error
     return sock
 
 
 async def _answer(
     sock: socket.socket, server: tuple[str, int], query: dns.message.Message
 ) -> dns.message.Message:
-    """Return what a server says to a question, however long that takes. Raises OSError."""
+    """Return the server's response, retransmitting indefinitely. Raises OSError."""
     loop = asyncio.get_running_loop()
     await loop.sock_connect(sock, server)
     while True:

@@ -1,4 +1,4 @@
-"""Looks up the addresses of endpoints' hosts, before a thread that must not wait needs them."""
+"""Resolves endpoint host names in advance, so that the data plane's thread never blocks on DNS."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ Behind: TypeAlias = tuple[Endpoint, ...]
 
 
 class Resolver:
-    """Names are looked up anew for each table; nearly all hosts are addresses."""
+    """Resolves names again for each table. Nearly all hosts are IP addresses already."""
 
     def __init__(self) -> None:
         self._named = Derived[Listener, Behind, set[str]](_names)
 
     async def resolved(self, table: RoutingTable) -> RoutingTable:
-        """Return a table with addresses alone; an endpoint whose host has none now is left out."""
+        """Return the table with only IP addresses. Endpoints that do not resolve are omitted."""
         named = self._named.of(table.endpoints)
         found = {host: await _address_of(host) for host in set[str]().union(*named.values())}
         news = ((listener, _at(table.endpoints[listener], found)) for listener in named)

@@ -1,4 +1,4 @@
-"""What to open, change and close to get from one routing table to another. Pure."""
+"""Computes which listeners to open, update and close between two routing tables. Pure."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ Ports: TypeAlias = Mapping[Listener, tuple[Endpoint, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """What is in neither stays as it is."""
+    """Listeners that are in neither field are unchanged."""
 
     due: Ports
-    """To be opened, or to lead to others."""
+    """Listeners to open, or whose endpoints have changed."""
     closed: frozenset[Listener]
 
 
 def difference(old: Ports, new: Ports) -> Difference:
-    """Return the steps from `old` to `new`; the order of endpoints means nothing."""
+    """Return the changes from `old` to `new`, ignoring the order of endpoints."""
     changed = changed_keys(old, new)
     due = {
         one: new[one]

@@ -1,4 +1,4 @@
-"""Tasks that answer, clients that ask, and a clock, for tests of the mesh."""
+"""Echo servers and clients for the mesh router's tests."""
 
 import asyncio
 import socket
@@ -24,7 +24,7 @@ def table(protocol: str, port: int, *endpoints: Endpoint) -> RoutingTable:
 
 @asynccontextmanager
 async def tcp_task(name: str) -> AsyncIterator[Endpoint]:
-    """Serve: say `name`, send back what comes, and end when the client has ended."""
+    """Run a server that sends `name`, echoes its input, and closes after the client does."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
@@ -42,7 +42,7 @@ async def tcp_task(name: str) -> AsyncIterator[Endpoint]:
 
 
 class UdpTask(asyncio.DatagramProtocol):
-    """Answers each datagram with its name and the datagram."""
+    """Replies to each datagram with its name and the datagram."""
 
     def __init__(self, name: str) -> None:
         self._name = name.encode()
@@ -77,7 +77,7 @@ class Caller:
             return cls(*await asyncio.open_connection(host, port))
 
     async def name(self) -> str:
-        """Return who answers. Raises ConnectionError when nobody does."""
+        """Return the task's name. Raises ConnectionError if the connection closes first."""
         async with asyncio.timeout(5):
             line = await self.reader.readline()
         if not line:
@@ -96,7 +96,7 @@ class Caller:
 
 
 async def who(port: int, host: str = HOST) -> str:
-    """Return who answers a new connection."""
+    """Return the name of the task that serves a new connection."""
     caller = await Caller.connect(port, host)
     try:
         return await caller.name()

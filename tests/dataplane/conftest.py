@@ -1,4 +1,4 @@
-"""A router in Python, and machines of their own, as far as the kernel's network goes."""
+"""Fixtures: a mesh router, and hosts simulated by network namespaces."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.machine import one_machine
 
 @pytest.fixture
 def machine() -> Iterator[str]:
-    """The name of a network namespace that nothing else is in."""
+    """The name of an empty network namespace."""
     with one_machine() as name:
         yield name
 

@@ -1,4 +1,4 @@
-"""A name server on the loopback device, a container that asks it, and name servers of the world."""
+"""A DNS server on the loopback device, with a client and fake upstream resolvers."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def book(*services: ServiceEndpoints) -> Book:
 
 
 class World(asyncio.DatagramProtocol):
-    """A name server of the world, over datagrams; `asked` is what came in."""
+    """A fake upstream resolver over UDP. `queries` records what it received."""
 
     def __init__(self, say: Callable[[dns.message.Message], dns.message.Message | None]) -> None:
         self.asked: list[dns.message.Message] = []
@@ -70,7 +70,7 @@ class World(asyncio.DatagramProtocol):
 
 
 def says(*addresses: str, ttl: int = 60) -> Callable[[dns.message.Message], dns.message.Message]:
-    """Return a server's whole knowledge: these addresses, whatever the name."""
+    """Return a handler that answers every name with these addresses."""
 
     def say(query: dns.message.Message) -> dns.message.Message:
         said = dns.message.make_response(query)
@@ -92,11 +92,11 @@ def fails(rcode: dns.rcode.Rcode) -> Callable[[dns.message.Message], dns.message
 
 
 def silent(_query: dns.message.Message) -> None:
-    """Never answers."""
+    """Never respond."""
 
 
 class Bed:
-    """A server that serves GATEWAY, and what a container there hears."""
+    """A server that listens on GATEWAY, and a client for it."""
 
     def __init__(self, server: DnsServer, port: int) -> None:
         self.server = server
@@ -120,7 +120,7 @@ class Bed:
         return texts(await self.ask(name, source=source, tcp=tcp))
 
     async def send(self, *datagrams: bytes) -> socket.socket:
-        """Send raw datagrams from a socket that is returned, open."""
+        """Send raw datagrams, and return the open socket."""
         sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         sock.setblocking(False)
         sock.bind((CLIENT, 0))
@@ -138,7 +138,7 @@ def texts(message: dns.message.Message) -> list[str]:
 async def bed(
     tmp_path: Path, worlds: Iterable[World] = (), *, swarm: str = "swarm", serves: bool = True
 ) -> AsyncIterator[Bed]:
-    """Give a server whose resolv.conf names `worlds`, in this order."""
+    """Run a server whose resolv.conf lists `upstreams` in this order."""
     port, upstream_port = free_port(), free_port()
     loop, transports, addresses = asyncio.get_running_loop(), [], []
     for number, world in enumerate(worlds, start=1):
@@ -176,9 +176,7 @@ def _itself(world: World) -> World:
 
 
 def free_port() -> int:
-    """Return a port that nobody has for datagrams or connections, and that the kernel gives to no
-    program that does not ask for it.
-    """
+    """Return a port that is free for UDP and TCP, and is below the ephemeral range."""
     chance = random.SystemRandom()
     while True:
         port = chance.randrange(10_000, 30_000)

@@ -1,4 +1,4 @@
-"""Machines on a cable, made of network namespaces. Only root can."""
+"""Simulates connected hosts with network namespaces. Requires root."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 def require_namespaces() -> None:
-    """Skip the test that asks where none can be made."""
+    """Skip the test if network namespaces cannot be created."""
     if os.geteuid() != 0:
         if os.environ.get("SWARMPY_NO_SKIPS"):
             pytest.fail("network namespaces need root")
@@ -46,7 +46,7 @@ class Machine:
 
     @classmethod
     def known_as(cls, name: str) -> Machine:
-        """Return one that somebody else has made, and removes."""
+        """Wrap an existing namespace, which the caller creates and removes."""
         machine = cls.__new__(cls)
         machine.name = name
         return machine
@@ -58,7 +58,7 @@ class Machine:
         return run("nsenter", f"--net=/run/netns/{self.name}", *argv)
 
     def plug(self, other: Machine, bridge: str, port: str, address: str) -> None:
-        """Connect eth0 of this machine to a bridge of another."""
+        """Connect this host's eth0 to a bridge on another host."""
         other.ip("link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", self.name)
         other.ip("link", "set", port, "master", bridge, "up")
         self.ip("addr", "add", address, "dev", "eth0")
@@ -76,13 +76,13 @@ class Machine:
         protocol: int = 0,
         family: socket.AddressFamily = socket.AF_INET,
     ) -> socket.socket:
-        """Return a socket that stays in this machine, wherever it is used."""
+        """Return a socket in this namespace, usable from any thread."""
         sock = self.inside(lambda: socket.socket(family, kind, protocol))
         sock.setblocking(False)
         return sock
 
     def inside(self, work: Callable[[], T]) -> T:
-        """Return what a function returns in a thread that is in this machine."""
+        """Run a function in a thread inside this namespace, and return its result."""
         found: list[T] = []
 
         def enter() -> None:
@@ -96,7 +96,7 @@ class Machine:
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
-        """Be in this machine for the length of a block, with all threads that begin in it."""
+        """Enter this namespace for the block. Threads started in the block inherit it."""
         before = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         try:
             self._enter()

@@ -1,4 +1,4 @@
-"""Nodes for the conformance suite of data planes: what stands before and behind each."""
+"""Stages for the data plane conformance suite: a node with its clients and tasks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.dataplane.backends import HOST, UdpTask, free_port
 from tests.dataplane.namespaces import Machine
 
 PATIENCE_S = 0.3
-"""How long an answer on this machine may take."""
+"""Timeout for a local response."""
 TARGET = 80
 NODE, OTHER, CLIENT = "192.0.2.1", "192.0.2.2", "192.0.2.9"
 NETWORK = "10.5.0.0/24"
@@ -36,7 +36,7 @@ VIRTUAL = Virtual("10.5.0.99", NETWORK)
 
 
 class Client:
-    """One socket that asks who is there. It answers `NAME SEEN`: whom the task sees."""
+    """A client socket. Tasks reply with `NAME SOURCE`, where SOURCE is the address they see."""
 
     def __init__(self, sock: socket.socket, target: tuple[str, int]) -> None:
         self._sock = sock
@@ -65,14 +65,14 @@ class Client:
 
 
 class Teller(UdpTask):
-    """Says its name, and who asks."""
+    """Replies with its name and the client's address."""
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         super().datagram_received(addr[0].encode(), addr)
 
 
 async def serve(stack: contextlib.AsyncExitStack, name: str, sock: socket.socket) -> None:
-    """Answer whoever asks at a bound socket."""
+    """Serve requests on a bound socket."""
     loop = asyncio.get_running_loop()
     if sock.type == socket.SOCK_DGRAM:
         transport, _ = await loop.create_datagram_endpoint(lambda: Teller(name), sock=sock)
@@ -92,7 +92,7 @@ async def serve(stack: contextlib.AsyncExitStack, name: str, sock: socket.socket
 
 
 def spoken() -> tuple[str, ...]:
-    """Return the protocols that this machine's kernel has."""
+    """Return the protocols that this kernel supports."""
     try:
         socket.socket(socket.AF_INET, *SOCKETS[SCTP]).close()
     except OSError:
@@ -101,7 +101,7 @@ def spoken() -> tuple[str, ...]:
 
 
 class Loopback:
-    """Everybody is on one machine."""
+    """All clients and tasks use the loopback device."""
 
     virtual = VIRTUAL
     virtual_port = 8000
@@ -156,7 +156,7 @@ class Loopback:
 
 
 class Pretended(Loopback):
-    """Nothing is sent: the fake is asked what it would do."""
+    """Sends no packets: results are derived from the fake data plane's table."""
 
     plane: FakeDataPlane
 
@@ -165,7 +165,7 @@ class Pretended(Loopback):
         self._rng = rng
 
     async def open(self, stack: contextlib.AsyncExitStack) -> None:
-        """Nobody has to stand behind it."""
+        """No servers are needed."""
 
     def endpoint(self, task: str, protocol: str) -> Endpoint:
         del protocol
@@ -202,7 +202,7 @@ class Pretended(Loopback):
 
 
 class PretendedClient:
-    """Stays with its task; datagrams go on while it is there."""
+    """Keeps its task. A UDP client moves to another when its task is removed."""
 
     def __init__(self, stage: Pretended, protocol: str, task: str) -> None:
         self._stage = stage
@@ -219,7 +219,7 @@ class PretendedClient:
 
 
 class Machines:
-    """A node with tasks on a bridge, another node with a task, and a client on the cable."""
+    """A node with tasks on a bridge, a second node, and a client, all on one LAN."""
 
     virtual = VIRTUAL
     virtual_port = 8000
@@ -230,7 +230,7 @@ class Machines:
         self.plane = plane
         self.machines = of
         self.seen = ""
-        """Whom the task saw that answered last."""
+        """The source address seen by the task that responded last."""
         self._client_ports = itertools.count(10_000)
 
     async def open(self, stack: contextlib.AsyncExitStack) -> None:
@@ -241,7 +241,7 @@ class Machines:
     async def serve(
         self, stack: contextlib.AsyncExitStack, name: str, host: str, port: int, protocol: str
     ) -> None:
-        """Let the machine of a name answer at a port."""
+        """Start a server on the named host."""
         sock = self.machines[name].socket(*SOCKETS[protocol])
         sock.bind((host, port))
         await serve(stack, name, sock)
@@ -265,7 +265,7 @@ class Machines:
 
     async def ask_from(self, machine: str, host: str, port: int, protocol: str) -> str:
         sock = self.machines[machine].socket(*SOCKETS[protocol])
-        if protocol == SCTP:  # the kernel may draw a port that another client has just had
+        if protocol == SCTP:  # the kernel may reuse a port that another client just had
             sock.bind(("0.0.0.0", next(self._client_ports)))
         client = Client(sock, (host, port))
         try:
@@ -292,16 +292,16 @@ class Machines:
 
 class SettledMesh(VirtualMeshRouter):
     async def settle(self) -> None:
-        """All is done when a table is installed."""
+        """Nothing is left to do after `install`."""
 
 
 def virtual_mesh(*_: object) -> Any:
-    """Return what stands in for the kernel's rules in `machines`."""
+    """Return a mesh router to use in place of the nftables router in `kernel_stage`."""
     return SettledMesh("127.0.0.1", SystemClock(), random.Random(1), drain_s=0.2)
 
 
 def wired() -> dict[str, Machine]:
-    """Return the machines of a `Machines`, on their cables. Docker's rules are on the node."""
+    """Create and connect the hosts of a `KernelStage`, with Docker's rules on the node."""
     of = {name: Machine(name) for name in ("fabric", "node", "other", "client", *TASKS)}
     of["fabric"].add_bridge("cable")
     for name, address in (("node", NODE), ("other", OTHER), ("client", CLIENT)):
@@ -327,7 +327,7 @@ def wired() -> dict[str, Machine]:
 async def machines(
     kind: Callable[[MeshRouter, Clock], NftablesRouter] = NFTABLES,
 ) -> AsyncIterator[Machines]:
-    """Give a node whose started data plane writes to the kernel; nothing of it stays."""
+    """Provide a node with a running kernel data plane, and remove it afterwards."""
     of = wired()
     try:
         async with contextlib.AsyncExitStack() as stack:
@@ -339,7 +339,7 @@ async def machines(
             stage = Machines(plane, of)
 
             async def close() -> None:
-                await stage.plane.close()  # a test may have put another one in its place
+                await stage.plane.close()  # a test may have replaced it
 
             stack.push_async_callback(close)
             await stage.open(stack)
@@ -351,7 +351,7 @@ async def machines(
 
 @contextlib.asynccontextmanager
 async def loopback() -> AsyncIterator[Loopback]:
-    """Give a node whose started data plane is the mesh router."""
+    """Provide a node with a running mesh router."""
     mesh = MeshRouter(HOST, SystemClock(), random.Random(1), drain_s=0.2)
     async with contextlib.AsyncExitStack() as stack:
         await mesh.start()
@@ -363,7 +363,7 @@ async def loopback() -> AsyncIterator[Loopback]:
 
 @contextlib.asynccontextmanager
 async def pretended() -> AsyncIterator[Pretended]:
-    """Give a node whose data plane is the fake."""
+    """Provide a node with the fake data plane."""
     plane = FakeDataPlane()
     async with contextlib.AsyncExitStack() as stack:
         await plane.start()

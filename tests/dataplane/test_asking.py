@@ -1,4 +1,4 @@
-"""Questions that are sent from where containers are."""
+"""Connectivity checks sent from a container's network namespace."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ASKING = ContainersAsking()
 
 @pytest.fixture
 def container(machine: str) -> Iterator[Place]:
-    """A process on a machine that only it is on."""
+    """A process in its own network namespace."""
     argv = ["nsenter", f"--net=/run/netns/{machine}", "sh", "-c", "echo there; exec cat"]
     pipe = subprocess.PIPE
     with subprocess.Popen(argv, stdin=pipe, stdout=pipe) as process:
@@ -34,7 +34,7 @@ def container(machine: str) -> Iterator[Place]:
         process.kill()
 
 
-async def test_a_call_from_a_container_meets_what_the_container_would(
+async def test_a_tcp_check_sees_the_containers_network(
     machine: str, container: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "PATIENCE_S", 0.1)
@@ -48,22 +48,22 @@ async def test_a_call_from_a_container_meets_what_the_container_would(
     assert await ASKING.call(container, "198.51.100.1", port) == "Network is unreachable"
 
 
-async def test_who_hangs_up_at_once_has_nobody_behind_him() -> None:
+async def test_an_immediate_close_counts_as_refused() -> None:
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1")
     async with server:
         port = server.sockets[0].getsockname()[1]
         assert await ASKING.call(Place("127.0.0.1"), "127.0.0.1", port) == REFUSED
 
 
-async def test_nobody_asks_from_where_no_container_is(container: Place) -> None:
+async def test_a_check_from_a_missing_container_fails(container: Place) -> None:
     for place in (Place(ADDRESS), Place("192.0.2.2", container.pid)):
-        with pytest.raises(Unavailable, match="no address of this machine's"):
+        with pytest.raises(Unavailable, match="not an address of this host"):
             await ASKING.call(place, ADDRESS, 80)
-    with pytest.raises(Unavailable, match="not on this machine"):
+    with pytest.raises(Unavailable, match="not on this host"):
         await ASKING.call(Place(ADDRESS, 2**22 + 1), ADDRESS, 80)
 
 
-async def test_a_name_is_looked_up_as_who_asks_sees_it(
+async def test_a_name_is_resolved_from_the_containers_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "PATIENCE_S", 0.3)

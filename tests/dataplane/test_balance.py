@@ -30,7 +30,7 @@ def test_open_connections_are_spread_evenly(seed: int, names: str) -> None:
 
 
 @given(st.integers(0, 1000), st.booleans())
-def test_weights_are_how_often_somebody_stands_there(seed: int, ends_at_once: bool) -> None:
+def test_connections_are_spread_by_weight(seed: int, ends_at_once: bool) -> None:
     balancer, asked = balancer_of("aaab", seed), Counter[str]()
     for _ in range(400):
         target = balancer.pick(0)
@@ -50,7 +50,7 @@ def test_a_target_that_refused_is_avoided_for_a_while_only() -> None:
     assert any(balancer.pick(AVOIDED_S) is bad for _ in range(50))
 
 
-def test_when_all_refused_one_of_them_is_better_than_none() -> None:
+def test_an_avoided_target_is_used_if_there_is_no_other() -> None:
     balancer = balancer_of("a")
     only = balancer.pick(0)
     assert only is not None
@@ -59,7 +59,7 @@ def test_when_all_refused_one_of_them_is_better_than_none() -> None:
     assert balancer.pick(0, tried=[only]) is None
 
 
-def test_no_endpoint_is_no_target() -> None:
+def test_nothing_is_picked_without_endpoints() -> None:
     assert balancer_of("").pick(0) is None
 
 

@@ -1,4 +1,4 @@
-"""Answers of others are kept as long as they said, and no longer."""
+"""The cache of upstream responses, and the order of resolvers."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ def failure() -> dns.message.Message:
 @pytest.mark.parametrize(
     ("message", "kept_s"),
     [
-        pytest.param(found(60), 60, id="as long as it says"),
-        pytest.param(found(0), 0, id="only now"),
-        pytest.param(found(10**6), TTL_MAX_S, id="for weeks"),
-        pytest.param(nothing(60, 20), 20, id="no such name"),
-        pytest.param(nothing(9999, 9999), NOTHING_MAX_S, id="no such name, for long"),
+        pytest.param(found(60), 60, id="its TTL"),
+        pytest.param(found(0), 0, id="zero TTL"),
+        pytest.param(found(10**6), TTL_MAX_S, id="capped TTL"),
+        pytest.param(nothing(60, 20), 20, id="NXDOMAIN"),
+        pytest.param(nothing(9999, 9999), NOTHING_MAX_S, id="capped NXDOMAIN"),
         pytest.param(failure(), 0, id="a failure"),
     ],
 )
-async def test_an_answer_is_kept(message: dns.message.Message, kept_s: int) -> None:
+async def test_a_response_is_cached_for_its_ttl(message: dns.message.Message, kept_s: int) -> None:
     clock = HandClock()
     cache = Cache(clock)
     cache.keep(KEY, message)
@@ -65,7 +65,7 @@ async def test_an_answer_is_kept(message: dns.message.Message, kept_s: int) -> N
     assert cache.find(KEY) is None
 
 
-def test_the_cache_has_a_bound_and_what_is_used_stays() -> None:
+def test_the_least_recently_used_entries_are_evicted() -> None:
     cache = Cache(HandClock(), entries_max=3)
     for number in range(10):
         cache.keep((f"{number}.example", 1, False), found(60))
@@ -74,12 +74,12 @@ def test_the_cache_has_a_bound_and_what_is_used_stays() -> None:
     assert cache.find(("0.example", 1, False)) is not None
 
 
-def test_servers_are_read_from_what_people_write() -> None:
+def test_resolv_conf_parsing_skips_comments_and_invalid_lines() -> None:
     text = "# nameserver 1.1.1.1\nsearch x\nnameserver 192.0.2.1 # mine\nnameserver no\nnameserver"
     assert list(servers_in(text)) == ["192.0.2.1"]
 
 
-async def test_a_server_that_failed_is_asked_last_for_a_while(tmp_path: Path) -> None:
+async def test_a_failed_resolver_is_tried_last_for_a_while(tmp_path: Path) -> None:
     conf, clock = tmp_path / "resolv.conf", HandClock()
     conf.write_text("nameserver 192.0.2.1\nnameserver 192.0.2.2\n")
     resolvers = Resolvers(clock, conf)

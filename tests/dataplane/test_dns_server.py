@@ -1,4 +1,4 @@
-"""The name server as containers see it."""
+"""The DNS server as containers see it."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ from tests.dataplane.dns_bed import (
 )
 
 
-@pytest.mark.parametrize("tcp", [False, True], ids=["datagram", "connection"])
-async def test_names_of_the_swarm_are_answered(tmp_path: Path, tcp: bool) -> None:
+@pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
+async def test_cluster_names_are_answered(tmp_path: Path, tcp: bool) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service()))
         said = await one.ask("WEB.default.svc.cluster.local", tcp=tcp)
@@ -41,7 +41,7 @@ async def test_names_of_the_swarm_are_answered(tmp_path: Path, tcp: bool) -> Non
         ]
 
 
-async def test_of_ipv6_there_is_nothing_and_of_nobody_there_is_no_name(tmp_path: Path) -> None:
+async def test_missing_records_give_nodata_and_missing_names_give_nxdomain(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service()))
         nothing = await one.ask("web", "AAAA")
@@ -50,7 +50,7 @@ async def test_of_ipv6_there_is_nothing_and_of_nobody_there_is_no_name(tmp_path:
         assert no_name.rcode() == dns.rcode.NXDOMAIN
 
 
-async def test_every_task_is_the_first_at_times(tmp_path: Path) -> None:
+async def test_records_are_shuffled(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service(tasks=3)))
         heard = [await one.addresses("tasks.web") for _ in range(100)]
@@ -58,7 +58,7 @@ async def test_every_task_is_the_first_at_times(tmp_path: Path) -> None:
         assert len({addresses[0] for addresses in heard}) == 3
 
 
-async def test_what_changed_is_answered_at_once(tmp_path: Path) -> None:
+async def test_a_new_zone_takes_effect_immediately(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service(tasks=2)))
         assert len(await one.addresses("tasks.web")) == 2
@@ -66,7 +66,7 @@ async def test_what_changed_is_answered_at_once(tmp_path: Path) -> None:
         assert len(await one.addresses("tasks.web")) == 1
 
 
-async def test_strangers_are_refused(tmp_path: Path) -> None:
+async def test_clients_outside_the_network_are_refused(tmp_path: Path) -> None:
     world = World(says("192.0.2.1"))
     async with bed(tmp_path, [world]) as one:
         one.server.install(book(service()))
@@ -76,7 +76,7 @@ async def test_strangers_are_refused(tmp_path: Path) -> None:
         assert not world.asked
 
 
-async def test_before_the_node_was_told_only_the_world_is_asked(tmp_path: Path) -> None:
+async def test_only_external_names_resolve_before_the_first_zone(tmp_path: Path) -> None:
     async with bed(tmp_path, [World(says("192.0.2.1"))]) as one:
         assert (await one.ask("web")).rcode() == dns.rcode.SERVFAIL
         assert await one.addresses("example.com") == ["192.0.2.1"]
@@ -88,7 +88,7 @@ async def test_before_the_node_was_told_only_the_world_is_asked(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("edns", "at_least", "at_most"), [(False, 20, 31), (True, 60, 76)], ids=["plain", "edns"]
 )
-async def test_what_does_not_fit_is_cut_and_comes_whole_over_tcp(
+async def test_large_responses_are_truncated_over_udp_and_complete_over_tcp(
     tmp_path: Path, edns: bool, at_least: int, at_most: int
 ) -> None:
     async with bed(tmp_path) as one:
@@ -101,10 +101,10 @@ async def test_what_does_not_fit_is_cut_and_comes_whole_over_tcp(
         assert not whole.flags & dns.flags.TC
 
 
-# --- the world
+# --- forwarding
 
 
-async def test_the_rest_is_asked_of_the_world_once(tmp_path: Path) -> None:
+async def test_identical_external_queries_are_forwarded_once(tmp_path: Path) -> None:
     world = World(says("192.0.2.1"))
     async with bed(tmp_path, [world]) as one:
         one.server.install(book(service()))
@@ -116,7 +116,7 @@ async def test_the_rest_is_asked_of_the_world_once(tmp_path: Path) -> None:
         assert said[0].flags & dns.flags.RA
 
 
-async def test_a_name_that_the_world_does_not_know_is_not_known(tmp_path: Path) -> None:
+async def test_an_upstream_nxdomain_is_relayed(tmp_path: Path) -> None:
     async with bed(tmp_path, [World(fails(dns.rcode.NXDOMAIN))]) as one:
         one.server.install(book())
         assert (await one.ask("web")).rcode() == dns.rcode.NXDOMAIN
@@ -127,7 +127,7 @@ async def test_a_name_that_the_world_does_not_know_is_not_known(tmp_path: Path) 
     [silent, fails(dns.rcode.SERVFAIL), fails(dns.rcode.REFUSED)],
     ids=["is silent", "fails", "refuses"],
 )
-async def test_where_one_server_fails_the_next_is_asked(
+async def test_the_next_resolver_is_tried_after_a_failure(
     tmp_path: Path, first: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bad, good = World(first), World(says("192.0.2.1"))  # type: ignore[arg-type]
@@ -140,14 +140,14 @@ async def test_where_one_server_fails_the_next_is_asked(
             assert len(bad.asked) == 1, "it is avoided for a while"
 
 
-async def test_where_nobody_answers_the_asker_is_told(tmp_path: Path) -> None:
+async def test_servfail_is_returned_if_no_resolver_responds(tmp_path: Path) -> None:
     async with bed(tmp_path, [World(silent)]) as one:
         one.server._forwarder._timeout_s = 0.05
         one.server.install(book())
         assert (await one.ask("example.com")).rcode() == dns.rcode.SERVFAIL
 
 
-async def test_answers_to_other_questions_are_not_believed(tmp_path: Path) -> None:
+async def test_mismatched_responses_are_ignored(tmp_path: Path) -> None:
     def forged(query: dns.message.Message) -> dns.message.Message:
         said = says("192.0.2.66")(query)
         said.id = query.id ^ 1
@@ -160,14 +160,14 @@ async def test_answers_to_other_questions_are_not_believed(tmp_path: Path) -> No
         assert await one.addresses("example.com") == ["192.0.2.1"]
 
 
-async def test_it_never_asks_itself(tmp_path: Path) -> None:
+async def test_the_server_never_forwards_to_itself(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         (tmp_path / "resolv.conf").write_text(f"nameserver {GATEWAY}\n")
         one.server.install(book())
         assert (await one.ask("example.com")).rcode() == dns.rcode.SERVFAIL
 
 
-async def test_too_many_questions_at_once_are_refused_and_the_swarm_s_answered(
+async def test_excess_forwarded_queries_fail_while_cluster_names_still_resolve(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("swarmpy.dataplane.dns.forward.AT_ONCE_MAX", 2)
@@ -207,17 +207,17 @@ async def test_a_port_of_another_swarm_is_in_use(tmp_path: Path) -> None:
     async with bed(tmp_path) as one, bed(tmp_path, swarm="other", serves=False) as other:
         other.server._port = one.port
         why = await other.server.serve(NETWORK, GATEWAY)
-        assert f"port {one.port} of {GATEWAY} is in use by " in why
+        assert f"port {one.port} on {GATEWAY} is in use by " in why
 
 
-async def test_an_address_that_is_not_there_is_named(tmp_path: Path) -> None:
+async def test_a_missing_address_is_reported(tmp_path: Path) -> None:
     async with bed(tmp_path, serves=False) as one:
         assert await one.server.serve(NETWORK, "192.0.2.1") == (
-            "192.0.2.1 is no address of this machine"
+            "192.0.2.1 is not an address of this host"
         )
 
 
-async def test_a_network_that_is_let_go_is_answered_no_more(tmp_path: Path) -> None:
+async def test_the_port_of_a_removed_network_is_released(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service()))
         await one.server.keep({NETWORK})
@@ -228,7 +228,7 @@ async def test_a_network_that_is_let_go_is_answered_no_more(tmp_path: Path) -> N
             again.bind((GATEWAY, one.port))
 
 
-async def test_a_name_that_stands_for_one_of_the_world_brings_its_addresses(tmp_path: Path) -> None:
+async def test_an_external_name_returns_a_cname_with_its_addresses(tmp_path: Path) -> None:
     alias = service("db", own="", tasks=0)
     alias.balancer.SetInParent()
     alias.external_name = "db.example.com"

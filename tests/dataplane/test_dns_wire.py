@@ -1,4 +1,4 @@
-"""Whatever bytes come in, the server answers or is silent, and goes on."""
+"""The DNS server answers or drops any input, and keeps running."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def rcode(query: bytes) -> dns.rcode.Rcode:
 
 @given(st.binary(max_size=2000))
 @settings(max_examples=300)
-def test_no_bytes_do_any_harm(data: bytes) -> None:
+def test_arbitrary_bytes_never_raise(data: bytes) -> None:
     said = responder().respond(data, NETWORK, CLIENT)
     assert said is None or isinstance(said, Question) or len(said) <= SIZE_MAX_BYTES
 
@@ -48,19 +48,19 @@ def test_no_bytes_do_any_harm(data: bytes) -> None:
     st.integers(0, len(QUERY)),
 )
 @settings(max_examples=500)
-def test_no_damage_to_a_question_does_any_harm(damage: list[tuple[int, int]], length: int) -> None:
+def test_corrupted_queries_never_raise(damage: list[tuple[int, int]], length: int) -> None:
     data = bytearray(QUERY)
     for at, value in damage:
         data[at] = value
     for part in (bytes(data), bytes(data[:length]), bytes(data) + QUERY):
         said = responder().respond(part, NETWORK, CLIENT)
         if isinstance(said, bytes):
-            assert said[:2] == part[:2], "an answer has its question's number"
+            assert said[:2] == part[:2], "a response has its query's id"
             assert said[2] & 0x80
 
 
 @given(st.text(max_size=80), st.integers(0, 65535))
-def test_any_name_of_any_kind_can_be_asked_for(name: str, kind: int) -> None:
+def test_any_name_and_type_can_be_queried(name: str, kind: int) -> None:
     labels = [label.encode()[:63] for label in name.split(".") if label][:4]
     asked = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
     data = struct.pack("!HHHHHH", 7, 0x0100, 1, 0, 0, 0) + asked + struct.pack("!HH", kind, 1)
@@ -76,10 +76,10 @@ def _with(*, opcode: dns.opcode.Opcode = dns.opcode.QUERY, **changes: int) -> by
 @pytest.mark.parametrize(
     ("query", "expected"),
     [
-        pytest.param(_with(opcode=dns.opcode.STATUS), dns.rcode.NOTIMP, id="no question"),
-        pytest.param(_with(edns=1), dns.rcode.BADVERS, id="EDNS of the future"),
+        pytest.param(_with(opcode=dns.opcode.STATUS), dns.rcode.NOTIMP, id="unsupported opcode"),
+        pytest.param(_with(edns=1), dns.rcode.BADVERS, id="unknown EDNS version"),
         pytest.param(
-            dns.message.make_query("web", "AXFR").to_wire(), dns.rcode.REFUSED, id="a whole zone"
+            dns.message.make_query("web", "AXFR").to_wire(), dns.rcode.REFUSED, id="zone transfer"
         ),
         pytest.param(
             dns.message.make_query("web", "A", dns.rdataclass.HS).to_wire(),
@@ -89,24 +89,24 @@ def _with(*, opcode: dns.opcode.Opcode = dns.opcode.QUERY, **changes: int) -> by
         pytest.param(
             dns.message.make_query("version.bind", "TXT", dns.rdataclass.CH).to_wire(),
             dns.rcode.REFUSED,
-            id="who made it",
+            id="server version",
         ),
-        pytest.param(QUERY[:20], dns.rcode.FORMERR, id="half a question"),
-        pytest.param(b"\0\7\1\0" + b"\0" * 8, dns.rcode.FORMERR, id="nothing asked"),
+        pytest.param(QUERY[:20], dns.rcode.FORMERR, id="truncated query"),
+        pytest.param(b"\0\7\1\0" + b"\0" * 8, dns.rcode.FORMERR, id="no question"),
         pytest.param(dns.message.make_query("web", "ANY").to_wire(), dns.rcode.NOERROR, id="any"),
     ],
 )
-def test_what_is_no_plain_question_is_refused(query: bytes, expected: dns.rcode.Rcode) -> None:
+def test_unsupported_queries_are_rejected(query: bytes, expected: dns.rcode.Rcode) -> None:
     assert rcode(query) == expected
 
 
-def test_answers_are_not_answered() -> None:
-    """Two servers would otherwise speak for ever."""
+def test_responses_are_dropped() -> None:
+    """Otherwise two servers could respond to each other forever."""
     answer = bytes([*QUERY[:2], QUERY[2] | 0x80, *QUERY[3:]])
     assert read(answer) is None
 
 
-def test_nobody_is_told_of_an_empty_swarm() -> None:
+def test_an_empty_zone_refuses_all_clients() -> None:
     made = Responder("swarm")
     made.book = Book()
     said = made.respond(QUERY, NETWORK, CLIENT)
@@ -114,7 +114,7 @@ def test_nobody_is_told_of_an_empty_swarm() -> None:
     assert dns.message.from_wire(said).rcode() == dns.rcode.REFUSED
 
 
-async def test_the_server_outlives_rubbish(tmp_path: Path) -> None:
+async def test_the_server_survives_garbage(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service()))
         rubbish = [b"", b"\0", b"\xff" * 12, b"\xff" * 65000, QUERY[:-3], bytes(100)]
@@ -128,7 +128,7 @@ async def test_the_server_outlives_rubbish(tmp_path: Path) -> None:
         assert await one.addresses("web", tcp=True) == ["127.9.1.1"]
 
 
-async def test_connections_take_several_questions(tmp_path: Path) -> None:
+async def test_a_connection_carries_several_queries(tmp_path: Path) -> None:
     async with bed(tmp_path) as one:
         one.server.install(book(service(tasks=2)))
         reader, writer = await asyncio.open_connection(GATEWAY, one.port, local_addr=(CLIENT, 0))
@@ -144,7 +144,7 @@ async def test_connections_take_several_questions(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["two..dots", "x" * 64], ids=["empty label", "long label"])
 @pytest.mark.parametrize("field", ["name", "external_name"])
-def test_a_name_that_cannot_be_written_fails_one_question_alone(field: str, name: str) -> None:
+def test_an_unencodable_name_fails_only_its_own_query(field: str, name: str) -> None:
     odd, made = service(tasks=1), Responder("swarm")
     setattr(odd, field, name)
     made.book = book(odd)

@@ -1,4 +1,4 @@
-"""Whatever is done to a table changes its fingerprint, and nothing else does."""
+"""Every change to a table changes its fingerprint, and nothing else does."""
 
 from contextlib import closing
 
@@ -21,7 +21,7 @@ CHANGES = (
 )
 
 
-def test_each_change_of_a_table_is_noticed_and_none_of_others() -> None:
+def test_the_fingerprint_changes_only_with_its_own_table() -> None:
     require_namespaces()
     machine = Machine("tables")
     try:

@@ -1,4 +1,4 @@
-"""Network policies in the kernel: who reaches whom, also within one bridge."""
+"""Network policy enforcement in the kernel, including within one bridge."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def reaches(stage: Machines, client: str, address: str, protocol: str = "t
     return await stage.ask_from(client, address, TARGET, protocol) != NOBODY
 
 
-async def test_only_who_may_comes_and_nobody_else_is_concerned() -> None:
+async def test_only_allowed_peers_connect_and_other_tasks_are_unaffected() -> None:
     require_namespaces()
     from_b = Opening(subnets=[f"{B}/32"], ports=[OpenPort(first=TARGET, last=TARGET)])
     async with machines() as stage:
@@ -41,12 +41,12 @@ async def test_only_who_may_comes_and_nobody_else_is_concerned() -> None:
         assert await reaches(stage, "b", A)
         assert not await reaches(stage, "b", A, "udp")
         assert not await reaches(stage, "c", A)
-        assert await reaches(stage, "a", C), "what a guarded task asks for, it gets"
+        assert await reaches(stage, "a", C), "replies to a selected task are allowed"
         await stage.plane.install(RoutingTable())
         assert await reaches(stage, "c", A)
 
 
-async def test_several_policies_open_together_and_each_way_counts() -> None:
+async def test_policies_are_additive_and_both_directions_apply() -> None:
     require_namespaces()
     opened = [guard(A, ingress=[Opening(subnets=[f"{one}/32"])]) for one in (B, C)]
     async with machines() as stage:
@@ -55,10 +55,10 @@ async def test_several_policies_open_together_and_each_way_counts() -> None:
         assert await reaches(stage, "c", A)
         await stage.plane.install(RoutingTable(guards=(*opened, guard(C, egress=True))))
         assert await reaches(stage, "b", A)
-        assert not await reaches(stage, "c", A), "it may come, but may not go"
+        assert not await reaches(stage, "c", A), "ingress allows it, but egress does not"
 
 
-async def test_policies_hold_for_ipv6_too() -> None:
+async def test_policies_apply_to_ipv6() -> None:
     require_namespaces()
     networks = DualStack((("10.5.0.0/24", "fd00:5::/64"),))
     from_b = guard(A, ingress=[Opening(subnets=[f"{B}/32"])])
@@ -84,7 +84,7 @@ async def test_policies_hold_for_ipv6_too() -> None:
         assert await answer("c") == NOBODY
 
 
-async def test_a_virtual_address_is_no_way_round_and_a_task_always_reaches_itself() -> None:
+async def test_a_vip_does_not_bypass_a_policy_and_a_task_always_reaches_itself() -> None:
     require_namespaces()
     async with machines() as stage:
         table = replace(virtual(stage, "a"), guards=(guard(A, ingress=[]),))
@@ -94,7 +94,7 @@ async def test_a_virtual_address_is_no_way_round_and_a_task_always_reaches_itsel
         assert await stage.ask_virtual("tcp", "a") == "a"
 
 
-async def test_what_somebody_removes_is_put_back() -> None:
+async def test_externally_removed_rules_are_restored() -> None:
     require_namespaces()
     async with machines() as stage:
         await stage.plane.install(RoutingTable(guards=(guard(A, ingress=[]),)))
@@ -105,7 +105,7 @@ async def test_what_somebody_removes_is_put_back() -> None:
             assert not await reaches(stage, "c", A)
 
 
-async def test_what_is_open_goes_on() -> None:
+async def test_open_connections_continue() -> None:
     require_namespaces()
     async with machines() as stage:
         await stage.plane.install(stage_table(stage))
@@ -113,7 +113,7 @@ async def test_what_is_open_goes_on() -> None:
         await stage.plane.install(replace(stage_table(stage), guards=(guard(A, ingress=[]),)))
         assert await held.answers() == "a"
         await held.close()
-        assert await stage.ask("tcp") == NOBODY, "clients from elsewhere are no exception"
+        assert await stage.ask("tcp") == NOBODY, "the policy applies to external clients too"
 
 
 def stage_table(stage: Machines) -> RoutingTable:
@@ -121,6 +121,6 @@ def stage_table(stage: Machines) -> RoutingTable:
 
 
 @pytest.mark.parametrize("guards", [(), (guard(A),)], ids=["none", "nothing-limited"])
-def test_without_limits_there_is_no_chain(guards: tuple[Guard, ...]) -> None:
+def test_no_chain_is_created_without_restrictions(guards: tuple[Guard, ...]) -> None:
     assert "chain" not in guard_commands(guards)
     assert guard_commands(guards).startswith(REMOVAL)

@@ -1,4 +1,4 @@
-"""How IPVS is brought from what it has to what it shall have."""
+"""The desired IPVS services, and the steps to reach them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_each_port_is_a_service_on_each_address() -> None:
     assert found[Front("10.0.0.1", DNS)].scheduler == "mh"
 
 
-def test_virtual_addresses_lead_on_by_their_mark_and_ports_of_one_address_where_it_is() -> None:
+def test_vips_use_marks_and_external_ports_need_a_local_address() -> None:
     virtual = {Virtual("10.5.0.99", NETWORK): ("10.5.0.1",), Virtual("10.5.0.98", NETWORK): ()}
     outside = {
         VirtualPort(address, WEB): (A,) for address in ("10.5.0.98", "192.0.2.1", "10.9.9.9")
@@ -37,7 +37,7 @@ def test_virtual_addresses_lead_on_by_their_mark_and_ports_of_one_address_where_
     }
 
 
-def test_only_who_is_on_the_network_is_let_in_and_only_to_what_there_is() -> None:
+def test_only_existing_vip_ports_are_allowed_and_only_from_their_network() -> None:
     virtual = {Virtual("10.5.0.99", NETWORK): ("10.5.0.1",), Virtual("10.5.0.98", NETWORK): ()}
     text = chains(Rules(virtual=virtual, ports={VirtualPort("10.5.0.98", WEB): (A,)}))
     marks, lets_in = (part.splitlines() for part in text.split("*filter"))
@@ -51,19 +51,19 @@ def test_only_who_is_on_the_network_is_let_in_and_only_to_what_there_is() -> Non
     assert sum("REJECT" in line for line in lets_in) == 6
 
 
-def test_what_is_as_it_should_be_is_left_alone() -> None:
+def test_an_unchanged_service_needs_no_steps() -> None:
     service = Service("rr", {A: 1, B: 1}, {A: 5, B: 0})
     assert not list(steps({FRONT: service}, {FRONT: replace(service, open={})}))
 
 
-def test_weights_are_how_often_somebody_stands_there() -> None:
+def test_repeated_endpoints_become_weights() -> None:
     new = wanted(Rules({WEB: (HOPS[0], *[HOPS[1]] * 3)}), ["192.0.2.1"])
     assert new == {FRONT: Service("wrr", {A: 1, B: 3}, {})}
     before = {FRONT: Service("wrr", {A: 1, B: 1}, {A: 0, B: 5})}
     assert list(steps(before, new)) == [Step("set", FRONT, back=B, weight=3)]
 
 
-def test_who_left_is_kept_for_its_connections_and_nothing_new_comes() -> None:
+def test_a_removed_destination_is_drained_with_weight_zero() -> None:
     new = {FRONT: Service("rr", {B: 1}, {})}
     busy = Service("rr", {A: 1, B: 1}, {A: 1, B: 0})
     assert list(steps({FRONT: busy}, new)) == [Step("set", FRONT, back=A, weight=0)]
@@ -76,14 +76,14 @@ def test_who_left_is_kept_for_its_connections_and_nothing_new_comes() -> None:
     ]
 
 
-def test_a_port_goes_with_its_last_connection() -> None:
+def test_a_service_is_deleted_after_its_last_connection() -> None:
     busy = Service("rr", {A: 0}, {A: 1})
     assert not list(steps({FRONT: busy}, {}))
     gone = [Step("del", FRONT, back=A), Step("del", FRONT)]
     assert list(steps({FRONT: replace(busy, open={A: 0})}, {})) == gone
 
 
-def test_who_sends_datagrams_is_not_waited_for() -> None:
+def test_udp_destinations_are_not_drained() -> None:
     front = Front("192.0.2.1", DNS)
     [first, _] = steps({front: Service("rr", {A: 1}, {A: 9})}, {})
     assert first == Step("del", front, back=A)

@@ -1,4 +1,4 @@
-"""Networks that are kept apart by our rules alone: the machine here has no others."""
+"""Network isolation by SwarmPy's rules alone: the test host has no other rules."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ LAN = ("192.0.2.9", "2001:db8::9")
 SETTINGS = (
     "ipv4/ip_forward",
     "ipv6/conf/all/forwarding",
-    "bridge/bridge-nf-call-iptables",  # frames within a bridge meet the rules, too
+    "bridge/bridge-nf-call-iptables",  # frames within a bridge also pass the rules
     "bridge/bridge-nf-call-ip6tables",
 )
 
@@ -74,7 +74,7 @@ class Stage:
         asyncio.run(self.overlay.install(wanted))
 
     def reached_by(self, name: str, family: int) -> set[str]:
-        """Return who answers a ping within a second."""
+        """Return the hosts that reply to a ping from `name` within a second."""
         known = {one: FAMILIES[family].format(*at) for one, at in PLACES.items() if one != name}
         if name != "lan":
             known["lan"] = LAN[family]
@@ -85,7 +85,7 @@ class Stage:
         return set(self.others[name].run("sh", "-c", " ".join([*pings, "wait"])).split())
 
     def reached(self, family: int) -> dict[str, set[str]]:
-        """Return likewise by whom."""
+        """Return `reached_by` for every host."""
         with ThreadPoolExecutor() as pool:
             found = pool.map(self.reached_by, self.others, repeat(family))
             return dict(zip(self.others, found, strict=True))
@@ -104,10 +104,12 @@ def stage() -> Iterator[Stage]:
 
 
 @pytest.mark.parametrize("family", [0, 1], ids=["ipv4", "ipv6"])
-def test_networks_are_apart_and_internal_ones_lead_nowhere(stage: Stage, family: int) -> None:
+def test_networks_are_isolated_and_internal_ones_reach_nothing_else(
+    stage: Stage, family: int
+) -> None:
     stage.node.run("nft", "flush", "ruleset")
     while any(len(found) < len(PLACES) for found in stage.reached(family).values()):
-        """All find each other, a second after they began."""
+        """Wait until all hosts reach each other, which takes about a second."""
     stage.install(*networks())
     assert stage.reached(family) == {
         "web": {"web2", "lan"},
@@ -119,7 +121,7 @@ def test_networks_are_apart_and_internal_ones_lead_nowhere(stage: Stage, family:
     }
 
 
-def test_who_asks_at_a_published_port_is_led_into_another_network(stage: Stage) -> None:
+def test_published_port_traffic_may_cross_networks(stage: Stage) -> None:
     chain = "type filter hook prerouting priority 0"
     rule = f"ct mark set {PUBLISHED_MARK}"
     stage.node.run("nft", f"table ip marks {{ chain first {{ {chain}; {rule}; }}; }}")
@@ -127,14 +129,14 @@ def test_who_asks_at_a_published_port_is_led_into_another_network(stage: Stage) 
     stage.node.run("nft", "delete table ip marks")
 
 
-def test_the_next_life_of_a_daemon_knows_all_networks_that_are_there(stage: Stage) -> None:
+def test_a_restarted_daemon_keeps_isolating_existing_networks(stage: Stage) -> None:
     before = stage.tables()
     next_life = vxlan_overlay(stage.node.name, stage.clock)
     asyncio.run(next_life.install(networks()[:1], keep_others=True))
     assert stage.tables() == before
 
 
-def test_what_somebody_removes_is_put_back_and_nothing_stays_at_the_end(stage: Stage) -> None:
+def test_externally_removed_rules_are_restored_and_cleanup_leaves_nothing(stage: Stage) -> None:
     before = stage.tables()
     for words in ("flush ruleset", "flush chain ip6 swarmpy-networks forward"):
         stage.node.run("nft", *words.split())
@@ -149,7 +151,7 @@ def test_what_somebody_removes_is_put_back_and_nothing_stays_at_the_end(stage: S
     assert "swarmpy" not in stage.tables()
 
 
-def test_a_node_without_nftables_has_networks_and_says_once_what_they_lack(
+def test_without_nftables_networks_work_and_one_warning_is_logged(
     machine: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert isolation_fault(machine) == ""

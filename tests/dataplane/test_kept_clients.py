@@ -1,4 +1,4 @@
-"""Tasks see who asks, whichever node was asked."""
+"""Tasks see the client's address, whichever node the client connected to."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NODES = frozenset({NODE, OTHER})
 
 @pytest.fixture
 async def other(stage: Machines) -> AsyncIterator[NftablesRouter]:
-    """The data plane of the other node, where a task answers at port 4000."""
+    """The data plane of the other node, where a task listens on port 4000."""
     clock = SystemClock()
     plane = NftablesRouter(
         MeshRouter("0.0.0.0", clock, random.Random(2), drain_s=0.2), clock, node=OTHER
@@ -38,7 +38,7 @@ async def other(stage: Machines) -> AsyncIterator[NftablesRouter]:
 
 
 async def led_there(stage: Machines, protocol: str, nodes: frozenset[str] = NODES) -> None:
-    """Have the port lead to the task on the other node, and know whether that one answers."""
+    """Route the port to the task on the other node, and probe that node."""
     endpoint = Endpoint(OTHER, 4000, "task")
     table = RoutingTable({Listener(protocol, stage.port): (endpoint,)}, nodes=nodes)
     await stage.plane.install(table)
@@ -55,7 +55,7 @@ async def test_a_task_on_another_node_sees_the_client(
     assert stage.seen == CLIENT
 
 
-async def test_a_node_that_asks_another_one_for_its_own_task_has_an_answer(
+async def test_a_node_reaches_its_own_task_through_another_node(
     stage: Machines, other: NftablesRouter
 ) -> None:
     del other
@@ -66,9 +66,7 @@ async def test_a_node_that_asks_another_one_for_its_own_task_has_an_answer(
     assert stage.seen == NODE
 
 
-async def test_a_port_may_show_the_node_in_place_of_the_client(
-    stage: Machines, other: NftablesRouter
-) -> None:
+async def test_an_snat_port_shows_the_nodes_address(stage: Machines, other: NftablesRouter) -> None:
     del other
     port = Listener("tcp", stage.port)
     task = Endpoint(OTHER, 4000, "task")
@@ -79,7 +77,7 @@ async def test_a_port_may_show_the_node_in_place_of_the_client(
         assert stage.seen in {NODE, GATEWAY}
 
 
-async def test_a_node_that_cannot_is_asked_in_our_name(
+async def test_a_node_without_the_tunnel_is_reached_with_snat(
     stage: Machines, other: NftablesRouter
 ) -> None:
     await other.remove()
@@ -88,7 +86,7 @@ async def test_a_node_that_cannot_is_asked_in_our_name(
     assert stage.seen == NODE
 
 
-async def test_what_somebody_removes_of_the_way_is_back(
+async def test_an_externally_removed_tunnel_is_restored(
     stage: Machines, other: NftablesRouter
 ) -> None:
     del other
@@ -96,7 +94,7 @@ async def test_what_somebody_removes_of_the_way_is_back(
     node = stage.machines["node"]
     for taken in (("link", "del", TUNNEL), ("rule", "del", "pref", "8301")):
         node.ip(*taken)
-        for _ in range(2):  # what is not there cannot be tried
+        for _ in range(2):  # the tunnel must be restored before it can be probed
             await stage.settled()
         assert await stage.ask("tcp") == "other"
         assert stage.seen == CLIENT
@@ -105,7 +103,7 @@ async def test_what_somebody_removes_of_the_way_is_back(
     assert "83" not in node.ip("rule")
 
 
-async def test_a_node_that_leaves_may_come_back(stage: Machines, other: NftablesRouter) -> None:
+async def test_a_removed_node_can_return(stage: Machines, other: NftablesRouter) -> None:
     del other
     await led_there(stage, "tcp")
     await led_there(stage, "tcp", frozenset({NODE}))
@@ -115,19 +113,17 @@ async def test_a_node_that_leaves_may_come_back(stage: Machines, other: Nftables
     assert stage.seen == CLIENT
 
 
-async def test_nobody_reaches_containers_by_the_tunnel(
+async def test_the_tunnel_does_not_give_access_to_containers(
     stage: Machines, other: NftablesRouter
 ) -> None:
-    """Whoever can send to a node could otherwise send to all that it forwards to."""
+    """Otherwise any host that can reach a node could reach everything the node forwards to."""
     del other
     await led_there(stage, "tcp")
     stage.machines["other"].ip("route", "add", "10.5.0.0/24", "via", NODE, "dev", TUNNEL, "onlink")
     assert await stage.ask_from("other", stage.address("a"), 80, "tcp") == ""
 
 
-async def test_when_a_firewall_closes_the_way_the_node_asks_in_its_own_name(
-    stage: Machines, other: NftablesRouter
-) -> None:
+async def test_a_blocked_tunnel_falls_back_to_snat(stage: Machines, other: NftablesRouter) -> None:
     del other
     await led_there(stage, "tcp")
     assert (await stage.plane.try_nodes())[OTHER] is not None

@@ -31,10 +31,10 @@ Ways = Sequence[tuple[str, str]]
     ],
     ids=[
         "lan", "google", "wide-lan", "default-routes", "nested", "ipv6", "loopback", "overlay",
-        "bridge-of-ours", "bridge-of-others",
+        "swarm-bridge", "foreign-bridge",
     ],
 )  # fmt: skip
-def test_a_machine_has_ways_to_what_is_not_of_the_swarm(
+def test_host_subnets_exclude_swarm_networks(
     addresses: Ways, routes: Ways, expected: dict[str, str]
 ) -> None:
     assert {one.subnet: one.interface for one in subnets_of(addresses, routes)} == expected

@@ -1,4 +1,4 @@
-"""Who leaves the routes is awaited while clients wait for it."""
+"""The mesh router waits for a removed endpoint's pending responses."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.dataplane.backends import HOST, Caller, free_port, table, tcp_task
 
 @asynccontextmanager
 async def slow_task(may_answer: asyncio.Event, asked: asyncio.Event) -> AsyncIterator[Endpoint]:
-    """Serve one line for each that comes, once the event is set."""
+    """Run a server that echoes each line once `may_answer` is set."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
@@ -31,7 +31,7 @@ async def slow_task(may_answer: asyncio.Event, asked: asyncio.Event) -> AsyncIte
         server.close()
 
 
-async def test_a_task_that_left_is_awaited_until_it_has_answered_who_asked_before() -> None:
+async def test_a_removed_task_is_awaited_until_it_has_responded() -> None:
     mesh, port = MeshRouter(HOST, SystemClock(), random.Random(1), drain_s=0.2), free_port()
     may_answer, asked = asyncio.Event(), asyncio.Event()
     await mesh.start()
@@ -40,10 +40,10 @@ async def test_a_task_that_left_is_awaited_until_it_has_answered_who_asked_befor
         caller = await Caller.connect(port)
         caller.writer.write(b"a question\n")
         await asked.wait()
-        await mesh.answered()  # nobody has left yet
+        await mesh.answered()  # no endpoint has been removed yet
         await mesh.install(table("tcp", port, new))
         waiting = asyncio.create_task(mesh.answered())
-        await mesh.install(table("tcp", port, new))  # by then it has looked
+        await mesh.install(table("tcp", port, new))  # by now it has checked once
         assert not waiting.done()
         may_answer.set()
         assert await caller.reader.readline() == b"a question\n"

@@ -1,4 +1,4 @@
-"""How bytes are carried while the kernel tells of each change only once."""
+"""Relaying with edge-triggered events."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.dataplane.backends import HOST, Caller, table, tcp_task, who
 
 
 @pytest.fixture(autouse=True)
-def looks_often(monkeypatch: pytest.MonkeyPatch) -> None:
+def frequent_sweeps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(traffic, "LOOK_EVERY_S", 0.02)
 
 
-async def test_what_follows_urgent_data_does_not_wait_for_more(mesh: MeshRouter, port: int) -> None:
-    """One read ends before the urgent byte, though more has come. The byte itself is dropped."""
+async def test_data_after_urgent_data_is_forwarded_immediately(mesh: MeshRouter, port: int) -> None:
+    """A read stops at the urgent byte even if more has arrived. The byte itself is dropped."""
 
     def ask() -> None:
         with socket.create_connection((HOST, port), timeout=5) as sock:
@@ -37,7 +37,7 @@ async def test_what_follows_urgent_data_does_not_wait_for_more(mesh: MeshRouter,
         await asyncio.to_thread(ask)
 
 
-async def test_a_stream_that_is_read_a_little_at_a_time_arrives_whole(
+async def test_a_stream_arrives_intact_with_one_read_per_turn(
     mesh: MeshRouter, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(relay, "READS_PER_TURN", 1)
@@ -54,7 +54,7 @@ async def test_a_stream_that_is_read_a_little_at_a_time_arrives_whole(
 
 
 def has_keepalive(port: int) -> bool:
-    """Say whether the kernel will look whether the host behind a connection to `port` lives."""
+    """Return whether a connection to `port` has a keepalive timer."""
     rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
     established, keepalive = "01", "02:"
     return any(
@@ -63,9 +63,7 @@ def has_keepalive(port: int) -> bool:
     )
 
 
-async def test_connections_that_last_notice_when_the_endpoints_host_is_gone(
-    mesh: MeshRouter, port: int
-) -> None:
+async def test_long_lived_connections_enable_keepalive(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task, asyncio.timeout(5):
         await mesh.install(table("tcp", port, task))
         caller = await Caller.connect(port)
@@ -79,7 +77,7 @@ def shown(name: str, **labels: str) -> float:
     return REGISTRY.get_sample_value(f"swarmpy_mesh_connections{name}", labels) or 0
 
 
-async def test_metrics_show_what_was_carried_and_what_is_open(mesh: MeshRouter, port: int) -> None:
+async def test_metrics_count_total_and_open_connections(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task, asyncio.timeout(5):
         await mesh.install(table("tcp", port, task))
         carried, were_open = shown("_total", outcome="carried"), shown("_open")

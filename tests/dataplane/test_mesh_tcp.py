@@ -40,8 +40,8 @@ async def test_bytes_arrive_whole_and_in_order(mesh: MeshRouter, port: int, size
         await caller.close()
 
 
-async def test_an_end_is_passed_on_one_way_at_a_time(mesh: MeshRouter, port: int) -> None:
-    """A client that has said all still hears the answer; `curl` and databases rely on it."""
+async def test_half_close_is_forwarded(mesh: MeshRouter, port: int) -> None:
+    """A client that has sent EOF still gets the response; `curl` and databases rely on it."""
 
     async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(str(len(await reader.read(-1))).encode())
@@ -58,7 +58,9 @@ async def test_an_end_is_passed_on_one_way_at_a_time(mesh: MeshRouter, port: int
         await caller.close()
 
 
-async def test_a_server_that_ends_first_still_hears_the_rest(mesh: MeshRouter, port: int) -> None:
+async def test_a_server_that_half_closes_first_still_receives_data(
+    mesh: MeshRouter, port: int
+) -> None:
     heard: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     async def bye(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -78,7 +80,7 @@ async def test_a_server_that_ends_first_still_hears_the_rest(mesh: MeshRouter, p
 
 
 async def send_until_stuck(sock: socket.socket) -> int:
-    """Return how many bytes were taken before a tenth of a second passed without progress."""
+    """Return the number of bytes sent before the socket blocked for 0.1 s."""
     sent, stuck = 0, 0
     while stuck < 10:
         try:
@@ -116,19 +118,19 @@ async def test_a_slow_reader_slows_the_writer_down(mesh: MeshRouter, port: int) 
     assert read == sent
 
 
-async def test_an_endpoint_that_refuses_is_passed_over(mesh: MeshRouter, port: int) -> None:
+async def test_an_endpoint_that_refuses_is_skipped(mesh: MeshRouter, port: int) -> None:
     dead = [Endpoint(HOST, free_port(), f"dead{i}") for i in range(2)]
     async with tcp_task("alive") as task:
         await mesh.install(table("tcp", port, *dead, task))
         assert {await who(port) for _ in range(20)} == {"alive"}
 
 
-async def test_an_endpoint_that_does_not_answer_is_passed_over(
+async def test_an_endpoint_that_times_out_is_skipped(
     mesh: MeshRouter, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(attempt, "CONNECT_TIMEOUT_S", 0.1)
     monkeypatch.setattr(traffic, "LOOK_EVERY_S", 0.02)
-    with socket.socket() as deaf:  # a full backlog drops further connections in silence
+    with socket.socket() as deaf:  # a full backlog silently drops further connections
         deaf.bind((HOST, 0))
         deaf.listen(0)
         queued = [socket.socket() for _ in range(3)]
@@ -206,7 +208,7 @@ async def test_closing_waits_for_the_last_connection(port: int) -> None:
         await caller.close()
 
 
-async def test_closing_waits_no_longer_than_it_may(port: int) -> None:
+async def test_closing_waits_no_longer_than_the_drain_timeout(port: int) -> None:
     mesh = MeshRouter(HOST, SystemClock(), random.Random(1), drain_s=0.05)
     await mesh.start()
     async with tcp_task("a") as task:
@@ -250,12 +252,12 @@ async def test_a_foreign_address_is_explained(port: int) -> None:
     await mesh.start()
     try:
         unopened = await mesh.install(table("tcp", port))
-        assert "192.0.2.1 is no address of this machine" in unopened["tcp", port]
+        assert "192.0.2.1 is not an address of this host" in unopened["tcp", port]
     finally:
         await mesh.close()
 
 
-async def test_hosts_are_names_too_and_a_name_that_is_none_harms_nobody(
+async def test_host_names_are_resolved_and_unresolvable_ones_are_skipped(
     mesh: MeshRouter, port: int
 ) -> None:
     async with tcp_task("a") as task:
@@ -265,7 +267,7 @@ async def test_hosts_are_names_too_and_a_name_that_is_none_harms_nobody(
         assert {await who(port) for _ in range(5)} == {"a"}
 
 
-async def test_the_wildcard_of_ipv6_answers_ipv4_too(port: int) -> None:
+async def test_the_ipv6_wildcard_also_accepts_ipv4(port: int) -> None:
     mesh = MeshRouter("::", SystemClock(), random.Random(1), drain_s=0.2)
     await mesh.start()
     try:
@@ -298,7 +300,7 @@ def open_descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-async def test_clients_that_vanish_leave_nothing_behind(mesh: MeshRouter, port: int) -> None:
+async def test_aborted_clients_leak_nothing(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task:
         await mesh.install(table("tcp", port, task))
         before = open_descriptors()
@@ -315,7 +317,7 @@ async def test_clients_that_vanish_leave_nothing_behind(mesh: MeshRouter, port: 
         assert [target.open for target in listener.balancer._targets.values()] == [0]
 
 
-async def test_a_port_of_one_address_answers_there_as_soon_as_the_node_has_it(
+async def test_a_port_can_be_bound_to_an_address_that_the_node_may_not_have_yet(
     mesh: MeshRouter, port: int
 ) -> None:
     async with tcp_task("a") as a, tcp_task("b") as b:
@@ -330,8 +332,10 @@ async def test_a_port_of_one_address_answers_there_as_soon_as_the_node_has_it(
 
 
 @pytest.mark.parametrize("host", [HOST, "0.0.0.0", "::"])
-async def test_a_port_of_one_address_may_be_one_of_all(port: int, host: str) -> None:
-    """As a load balancer has it that is published, and has an external address."""
+async def test_a_port_can_have_both_a_specific_and_a_wildcard_listener(
+    port: int, host: str
+) -> None:
+    """This is the case for a published load balancer with an external address."""
     mesh = MeshRouter(host, SystemClock(), random.Random(1), drain_s=0.2)
     await mesh.start()
     async with tcp_task("a") as task:
@@ -342,7 +346,7 @@ async def test_a_port_of_one_address_may_be_one_of_all(port: int, host: str) -> 
     await mesh.close()
 
 
-async def test_tasks_are_told_who_asks_where_that_is_wanted(mesh: MeshRouter, port: int) -> None:
+async def test_the_proxy_header_is_sent_if_enabled(mesh: MeshRouter, port: int) -> None:
     async with tcp_task("a") as task:
         listener = Listener("tcp", port)
         routes = RoutingTable({listener: (task,)}, proxy_protocol=frozenset({listener}))

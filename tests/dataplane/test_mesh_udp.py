@@ -21,7 +21,7 @@ class Speaker:
         self.sock.connect((host, port))
 
     async def ask(self, data: bytes = b"hello") -> bytes:
-        """Return the answer. Raises OSError or TimeoutError when there is none."""
+        """Return the reply. Raises OSError or TimeoutError if there is none."""
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(self.sock, data)
         async with asyncio.timeout(1):
@@ -79,16 +79,16 @@ async def test_datagrams_arrive_whole(mesh: MeshRouter, port: int, speak: Speak,
         assert await speak().ask(data) == b"a " + data
 
 
-async def test_the_answer_comes_from_the_address_that_was_asked(
+async def test_the_reply_comes_from_the_requested_address(
     mesh: MeshRouter, port: int, speak: Speak
 ) -> None:
-    """A connected socket drops answers from any other of the machine's addresses."""
+    """A connected socket drops replies from any other address of the host."""
     async with udp_task("a") as task:
         await mesh.install(table("udp", port, task))
         assert await speak("127.0.0.5").name() == "a"
 
 
-async def test_a_client_of_an_endpoint_that_left_finds_another(
+async def test_a_client_of_a_removed_endpoint_moves_to_another(
     mesh: MeshRouter, port: int, speak: Speak
 ) -> None:
     async with udp_task("old") as old, udp_task("new") as new:
@@ -99,7 +99,7 @@ async def test_a_client_of_an_endpoint_that_left_finds_another(
         assert await speaker.name() == "new"
 
 
-async def test_a_client_of_an_endpoint_that_died_finds_another(
+async def test_a_client_of_a_dead_endpoint_moves_to_another(
     mesh: MeshRouter, port: int, speak: Speak
 ) -> None:
     dead = Endpoint(HOST, free_port(socket.SOCK_DGRAM), "dead")
@@ -123,7 +123,7 @@ async def test_without_endpoints_datagrams_are_dropped(
         await speak().ask()
 
 
-async def test_silent_clients_are_forgotten(
+async def test_idle_clients_expire(
     mesh: MeshRouter, port: int, speak: Speak, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(udp_listener, "IDLE_S", 0.1)
@@ -140,7 +140,7 @@ async def test_silent_clients_are_forgotten(
         assert await speaker.name() == "old"
 
 
-async def test_the_table_of_clients_has_a_bound(
+async def test_the_client_table_is_bounded(
     mesh: MeshRouter, port: int, speak: Speak, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(udp_listener, "CLIENTS_MAX", 3)
@@ -160,7 +160,7 @@ async def test_a_port_that_is_taken_is_reported(mesh: MeshRouter, port: int) -> 
     assert f"(pid {os.getpid()})" in unopened["udp", port]
 
 
-async def test_a_port_that_leaves_is_given_back(mesh: MeshRouter, port: int) -> None:
+async def test_a_removed_port_is_released(mesh: MeshRouter, port: int) -> None:
     await mesh.install(table("udp", port))
     await mesh.install(RoutingTable())
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mine:

@@ -1,4 +1,4 @@
-"""What is written into the kernel, as values: a small reader of nft's language checks it."""
+"""The generated nft commands, checked with a small interpreter instead of a kernel."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarmpy.dataplane.nftables.spread import DRAWS
 from swarmpy.dataplane.nftables.wanted import Hop, Rules, RulesOf, moved
 
 Table = dict[str, dict[str, str]]
-"""Set or map -> key -> value; and "chain NAME" -> its rules, by their place."""
+"""Set or map -> key -> value; and "chain NAME" -> position -> rule."""
 
 ADDRESSES = st.sampled_from(["10.5.0.1", "10.5.0.2", "10.6.0.3"])
 RULES = st.builds(
@@ -46,7 +46,7 @@ RULES = st.builds(
 
 
 def read(commands: str, table: Table) -> Table:
-    """Return what a table is after commands; what nft would refuse is an assertion."""
+    """Apply commands to a table. Anything that nft would reject fails an assertion."""
     for line in commands.splitlines():
         verb, kind, _, _, *rest = line.split(" ", 5)
         if kind == "table":
@@ -63,7 +63,7 @@ def read(commands: str, table: Table) -> Table:
     for name, elements in table.items():
         for value in elements.values():
             for target in re.findall(r"goto (\S+)", value):
-                assert f"chain {target}" in table, f"{name} leads nowhere"
+                assert f"chain {target}" in table, f"{name} refers to a missing chain"
     return table
 
 
@@ -71,10 +71,10 @@ def _change(verb: str, elements: dict[str, str], listed: str) -> None:
     for element in listed.strip("{} ").split(", "):
         key, _, value = element.partition(" : ")
         if verb == "delete":
-            assert key in elements, f"{key} is not there"
+            assert key in elements, f"{key} does not exist"
             del elements[key]
         else:
-            assert elements.get(key, value) == value, f"{key} is there already"
+            assert elements.get(key, value) == value, f"{key} already exists"
             elements[key] = value
 
 
@@ -88,7 +88,7 @@ def _change_chain(verb: str, name: str, table: Table) -> None:
 
 
 def elements(table: Table) -> Table:
-    """Return a table without chains that nothing leads to any more."""
+    """Return a table without its load-balancing chains, which may be left unreferenced."""
     counted = re.compile(r"chain (virtual|virtual_ports|published)/\d+")
     return {name: what for name, what in table.items() if not counted.fullmatch(name)}
 
@@ -98,13 +98,13 @@ def between(old: Rules, new: Rules) -> str:
 
 
 @given(RULES, RULES)
-def test_changes_lead_to_what_would_be_written_anew(old: Rules, new: Rules) -> None:
+def test_incremental_changes_match_a_full_rewrite(old: Rules, new: Rules) -> None:
     before = read(whole(old, Options()), {})
     assert elements(read(between(old, new), before)) == elements(read(whole(new, Options()), {}))
 
 
 @given(RULES)
-def test_no_change_is_no_command(rules: Rules) -> None:
+def test_equal_rules_need_no_commands(rules: Rules) -> None:
     assert between(rules, rules) == ""
 
 
@@ -128,7 +128,7 @@ def test_every_task_has_its_slot(rules: Rules) -> None:
 
 
 @given(st.integers(0, 3 * DRAWS), st.integers(1, 3 * DRAWS))
-def test_all_tasks_are_equally_likely_and_one_is_certain(before: int, count: int) -> None:
+def test_all_tasks_are_equally_likely_and_one_is_always_picked(before: int, count: int) -> None:
     one = Virtual("10.5.0.99", "10.5.0.0/24")
     old, new = (
         Rules(virtual={one: tuple(f"10.5.0.{n}" for n in range(size))}) for size in (before, count)
@@ -142,7 +142,7 @@ def test_all_tasks_are_equally_likely_and_one_is_certain(before: int, count: int
     assert chances == [Fraction(1, len(table["tasks"]))] * count
 
 
-def test_one_change_touches_what_changed_however_large_the_table_is() -> None:
+def test_a_change_touches_only_the_changed_elements() -> None:
     many = {
         Virtual(f"10.5.{n // 200}.{n % 200}", "10.5.0.0/16"): ("10.5.250.1", "10.5.250.2")
         for n in range(1000)
@@ -157,7 +157,7 @@ def test_one_change_touches_what_changed_however_large_the_table_is() -> None:
     ]
 
 
-def test_a_task_here_is_reached_at_its_own_address_and_others_at_their_nodes() -> None:
+def test_local_tasks_are_reached_directly_and_remote_ones_through_their_node() -> None:
     here = Endpoint("192.0.2.1", 32768, "a", is_here=True, address="172.17.0.2", target=80)
     process = Endpoint("192.0.2.1", 40000, "b", is_here=True)
     there = Endpoint("192.0.2.2", 32768, "c")
@@ -178,12 +178,12 @@ def test_a_task_here_is_reached_at_its_own_address_and_others_at_their_nodes() -
     assert rules.own == {"10.5.0.1", "172.17.0.2"}
 
 
-def test_ports_may_answer_on_one_address_only() -> None:
+def test_ports_can_be_published_on_one_address_only() -> None:
     assert any("ip daddr 192.0.2.7 meta" in line for line in skeleton(Options("192.0.2.7")))
     assert not any("fib daddr type local" in line for line in skeleton(Options("192.0.2.7")))
 
 
-def test_without_filtered_bridges_everything_is_asked_in_our_name() -> None:
+def test_vip_traffic_is_masqueraded_without_bridge_netfilter() -> None:
     masquerade = [line for line in skeleton(Options(bridged=False)) if line.endswith("masquerade")]
     assert len(masquerade) == 1 + sum(
         line.endswith("masquerade") for line in skeleton(Options(bridged=True))

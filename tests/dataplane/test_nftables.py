@@ -1,4 +1,4 @@
-"""Kernel rules on real packets: whom tasks see, who may pass, and what outlives whom."""
+"""The nftables data plane with real packets: source addresses, access, restarts and repair."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def node(stage: Machines, *argv: str) -> str:
 
 @asynccontextmanager
 async def successor(stage: Machines) -> AsyncIterator[NftablesRouter]:
-    """Give the data plane of a daemon that was started anew."""
+    """Provide the data plane of a restarted daemon."""
     await stage.plane.close()
     clock = SystemClock()
     mesh = MeshRouter("0.0.0.0", clock, random.Random(2), drain_s=0.2)
@@ -49,7 +49,7 @@ async def test_a_task_on_this_node_sees_the_clients_own_address(
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
-async def test_a_task_on_another_node_is_asked_in_this_nodes_name(
+async def test_a_task_on_another_node_sees_this_nodes_address(
     stage: Machines, protocol: str
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -69,7 +69,7 @@ async def test_a_process_on_the_node_itself_sees_the_clients_own_address(stage: 
 
 
 @pytest.mark.parametrize("host", [NODE, "127.0.0.1"])
-async def test_the_node_itself_is_answered_at_published_ports(stage: Machines, host: str) -> None:
+async def test_the_node_itself_reaches_published_ports(stage: Machines, host: str) -> None:
     async with AsyncExitStack() as stack:
         await stage.serve(stack, "node", NODE, 4000, "tcp")
         task = Endpoint(NODE, 4000, "t", is_here=True)
@@ -77,9 +77,9 @@ async def test_the_node_itself_is_answered_at_published_ports(stage: Machines, h
         assert await stage.ask_from("node", host, stage.port, "tcp") == "node"
 
 
-async def test_tasks_reach_published_ports_of_their_node_also_their_own(stage: Machines) -> None:
+async def test_tasks_reach_published_ports_including_their_own(stage: Machines) -> None:
     await stage.plane.install(published(stage, "tcp", "a"))
-    # A bridge is made to send frames back where a virtual address needs it.
+    # Hairpin mode is only enabled on bridges that have a VIP.
     await stage.plane.install(
         RoutingTable(
             published(stage, "tcp", "a").endpoints, virtual(stage, "a").virtual, frozenset()
@@ -91,8 +91,10 @@ async def test_tasks_reach_published_ports_of_their_node_also_their_own(stage: M
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
-async def test_a_port_of_one_address_answers_there_alone(stage: Machines, protocol: str) -> None:
-    """Also if no interface has the address: who sends its packets here means us."""
+async def test_a_port_on_an_external_address_is_served_only_there(
+    stage: Machines, protocol: str
+) -> None:
+    """This holds even if no interface has the address, as long as its packets are routed here."""
     outside = "198.51.100.7"
     stage.machines["client"].ip("route", "add", outside, "via", NODE)
     tasks = (stage.endpoint("a", protocol),)
@@ -106,19 +108,19 @@ async def test_a_port_of_one_address_answers_there_alone(stage: Machines, protoc
     assert not await stage.plane.install(RoutingTable(there))
     for address in (outside, NODE):
         assert await stage.ask_from("client", address, stage.port, protocol) == "a"
-        assert stage.seen == CLIENT, "no router in Python stands between"
+        assert stage.seen == CLIENT, "the mesh router is not involved"
     await stage.plane.install(RoutingTable())
     assert await stage.ask_from("client", outside, stage.port, protocol) == NOBODY
 
 
-async def test_tasks_see_each_other_through_a_virtual_address(stage: Machines) -> None:
+async def test_tasks_see_each_others_address_through_a_vip(stage: Machines) -> None:
     await stage.plane.install(virtual(stage, "a"))
     assert await stage.ask_virtual("tcp", "c") == "a"
     assert stage.seen == stage.address("c")
 
 
-async def test_who_was_asked_and_is_dead_is_not_asked_again(stage: Machines) -> None:
-    """The kernel remembers where a client's port was led, whether anybody answered or not."""
+async def test_a_retry_does_not_go_to_a_dead_endpoint_again(stage: Machines) -> None:
+    """Conntrack remembers the endpoint for a source port, even if it never replied."""
 
     async def ask() -> str:
         sock = stage.machines["c"].socket()
@@ -137,13 +139,13 @@ async def test_who_was_asked_and_is_dead_is_not_asked_again(stage: Machines) -> 
     assert await ask() == "a"
 
 
-async def test_the_node_itself_reaches_virtual_addresses(stage: Machines) -> None:
+async def test_the_node_itself_reaches_vips(stage: Machines) -> None:
     await stage.plane.install(virtual(stage, "a"))
     address = stage.virtual.address
     assert await stage.ask_from("node", address, TARGET, "tcp") == "a"
 
 
-async def test_who_is_not_on_the_network_does_not_reach_its_virtual_addresses(
+async def test_a_vip_is_unreachable_from_outside_its_network(
     stage: Machines,
 ) -> None:
     await stage.plane.install(virtual(stage, "a"))
@@ -151,7 +153,7 @@ async def test_who_is_not_on_the_network_does_not_reach_its_virtual_addresses(
     assert await stage.ask_from("client", stage.virtual.address, TARGET, "tcp") == NOBODY
 
 
-async def test_what_the_node_serves_itself_is_not_reached_by_a_virtual_address(
+async def test_the_nodes_own_ports_are_unreachable_through_a_vip(
     stage: Machines,
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -161,13 +163,13 @@ async def test_what_the_node_serves_itself_is_not_reached_by_a_virtual_address(
         assert await stage.ask_from("c", stage.virtual.address, 22, "tcp") == NOBODY
 
 
-async def test_a_virtual_address_answers_echo_requests(stage: Machines) -> None:
+async def test_a_vip_answers_echo_requests(stage: Machines) -> None:
     await stage.plane.install(virtual(stage))
     said = stage.machines["c"].run("busybox", "ping", "-c1", "-W1", stage.virtual.address)
     assert "1 packets received" in said
 
 
-async def test_traffic_goes_on_without_the_daemon_and_until_the_next_one_knows_more(
+async def test_traffic_continues_until_a_restarted_daemon_installs_a_table(
     stage: Machines,
 ) -> None:
     both = RoutingTable(published(stage, "tcp", "a").endpoints, virtual(stage, "b").virtual)
@@ -191,7 +193,7 @@ async def test_traffic_goes_on_without_the_daemon_and_until_the_next_one_knows_m
         "iptables -D FORWARD 2",
     ],
 )
-async def test_what_somebody_removes_is_put_back(stage: Machines, removal: str) -> None:
+async def test_externally_removed_state_is_restored(stage: Machines, removal: str) -> None:
     table = RoutingTable(published(stage, "tcp", "a").endpoints, virtual(stage, "b").virtual)
     await stage.plane.install(table)
     await stage.settled()
@@ -201,8 +203,8 @@ async def test_what_somebody_removes_is_put_back(stage: Machines, removal: str) 
     assert await stage.ask_virtual("tcp", "c") == "b"
 
 
-async def test_rules_of_others_stay_and_nothing_of_ours_does(stage: Machines) -> None:
-    await stage.plane.remove()  # it had a way to other nodes from the start
+async def test_removal_leaves_only_foreign_rules(stage: Machines) -> None:
+    await stage.plane.remove()  # start() has already created the node tunnel
     node(stage, "nft", "add table ip theirs")
     before = (
         node(stage, "nft", "list", "ruleset"),
@@ -219,14 +221,14 @@ async def test_rules_of_others_stay_and_nothing_of_ours_does(stage: Machines) ->
     assert after == before
 
 
-async def test_a_container_cannot_begin_with_the_nodes_address(stage: Machines) -> None:
+async def test_bridges_are_added_to_the_anti_spoofing_set(stage: Machines) -> None:
     await stage.plane.install(virtual(stage, "a"))
     await stage.settled()
     listed = node(stage, "nft", "list", "set", "ip", "swarmpy", "bridges")
     assert '"br0"' in listed
 
 
-async def test_many_virtual_addresses_come_and_go_in_one_step(stage: Machines) -> None:
+async def test_many_vips_are_added_and_removed_at_once(stage: Machines) -> None:
     many = {
         Virtual(f"10.5.0.{number}", "10.5.0.0/24"): (stage.address("a"),)
         for number in range(100, 200)

@@ -56,7 +56,7 @@ WHOLE = Installed(BRIDGE, VXLAN, {"10.128.0.1": MAC}, frozenset({MAC}), {MAC: "1
 PEER = AddPeer(4097, "10.128.0.1", "192.0.2.2")
 
 
-def test_ipv6_addresses_of_others_are_entries_too() -> None:
+def test_remote_ipv6_addresses_get_neighbour_entries() -> None:
     wanted = replace(WANTED, ipv6_subnet="fd00:5::/64")
     peer = AddPeer(4097, "10.128.0.1", "192.0.2.2", "fd00:5::1")
     assert list(difference(WHOLE, wanted, "n1")) == [MendBridge(wanted), peer]
@@ -111,7 +111,7 @@ def test_ipv6_addresses_of_others_are_entries_too() -> None:
         "other-address", "encrypted", "no-neighbour", "not-forwarded", "moved", "gone", "half-gone",
     ],
 )  # fmt: skip
-def test_the_steps_to_what_is_wanted(installed: Installed, expected: Sequence[Action]) -> None:
+def test_the_steps_to_the_desired_state(installed: Installed, expected: Sequence[Action]) -> None:
     assert list(difference(installed, WANTED, "n1")) == expected
 
 
@@ -125,13 +125,13 @@ def test_the_steps_to_what_is_wanted(installed: Installed, expected: Sequence[Ac
         (Installed(bridge=replace(BRIDGE, owner=owner_of("n2", "net"))), "swb4097"),
         (Installed(bridge=BRIDGE, vxlan=replace(VXLAN, owner="mine")), "swx4097"),
     ],
-    ids=["none", "ours", "made-by-engine", "somebody's", "another-node's", "vxlan"],
+    ids=["none", "ours", "made-by-engine", "foreign", "another-node's", "vxlan"],
 )
-def test_an_interface_of_somebody_else_is_noticed(installed: Installed, expected: str) -> None:
+def test_a_foreign_interface_is_detected(installed: Installed, expected: str) -> None:
     assert foreign(installed, WANTED, "n1") == expected
 
 
-def test_only_interfaces_of_this_node_are_left_over() -> None:
+def test_only_this_nodes_interfaces_are_removed() -> None:
     there = {
         4097: WHOLE,
         4098: Installed(replace(BRIDGE, name="swb4098"), replace(VXLAN, name="swx4098")),
@@ -146,7 +146,7 @@ def test_only_interfaces_of_this_node_are_left_over() -> None:
     ]
 
 
-def test_an_owner_says_which_network_it_is_of() -> None:
+def test_the_owner_alias_identifies_the_network() -> None:
     assert network_of(owner_of("n1", "net"), "n1") == "net"
     assert network_of(owner_of("n1", "net"), "n2") == ""
     assert network_of("", "n1") == ""

@@ -1,4 +1,4 @@
-"""Overlays in the kernel of this machine, in network namespaces."""
+"""VXLAN overlays in a real kernel, inside network namespaces."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.hosts
 
 
 class Machine:
-    """One node's overlay, and the means to spoil it."""
+    """One node's overlay, with a way to change its kernel state externally."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -44,7 +44,7 @@ def one(machine: str) -> Machine:
     return Machine(machine)
 
 
-def test_this_kernel_has_vxlan_and_asking_leaves_nothing(one: Machine) -> None:
+def test_the_vxlan_probe_succeeds_and_leaves_nothing(one: Machine) -> None:
     before = one.ip("link")
     assert vxlan_fault(one.name) == ""
     assert one.ip("link") == before
@@ -64,7 +64,7 @@ def test_this_kernel_has_vxlan_and_asking_leaves_nothing(one: Machine) -> None:
     ],
     ids=" ".join,
 )
-def test_what_somebody_changed_is_mended(one: Machine, harm: tuple[str, ...]) -> None:
+def test_external_changes_are_repaired(one: Machine, harm: tuple[str, ...]) -> None:
     one.install(network())
     one.ip(*harm)
     assert one.install(network()) == {"net0": Bridge("swb5000", 1300)}
@@ -73,7 +73,7 @@ def test_what_somebody_changed_is_mended(one: Machine, harm: tuple[str, ...]) ->
     assert "10.128.0.254/24" in one.ip("addr", "show", "dev", "swb5000")
 
 
-def test_ipv6_addresses_are_there_and_come_back(one: Machine) -> None:
+def test_ipv6_addresses_are_installed_and_restored(one: Machine) -> None:
     both = replace(network(), ipv6_subnet="fd00:5::/64")
     one.install(both)
     assert list(asyncio.run(one.overlay.found())) == [both]
@@ -87,13 +87,13 @@ def test_ipv6_addresses_are_there_and_come_back(one: Machine) -> None:
     assert "fd00:5::7" not in one.ip("-6", "neigh", "show", "dev", "swb5000")
 
 
-def test_a_new_peer_is_installed_without_a_look_at_the_others(one: Machine) -> None:
+def test_a_new_peer_is_installed_without_a_resync(one: Machine) -> None:
     one.install(network(peers={}))
     one.install(network(), later=False)
     assert list(asyncio.run(one.overlay.found())) == [network()]
 
 
-def test_a_new_peer_comes_to_know_what_somebody_removed(one: Machine) -> None:
+def test_adding_a_peer_detects_and_repairs_a_removed_device(one: Machine) -> None:
     one.install(network(peers={}))
     one.ip("link", "del", "swx5000")
     assert one.install(network(), later=False) == {"net0": Bridge("swb5000", 1300)}
@@ -107,7 +107,7 @@ def test_networks_that_come_and_go_leave_nothing(one: Machine) -> None:
 
     one.install(network(is_encrypted=True))
     one.install()
-    gc.collect()  # what other tests have left open would go meanwhile
+    gc.collect()  # descriptors left by other tests would otherwise close during the test
     before = left()
     for turn in range(100):
         one.install(network(), network(1, is_encrypted=turn % 10 == 0))
@@ -115,11 +115,11 @@ def test_networks_that_come_and_go_leave_nothing(one: Machine) -> None:
     assert left() == before
 
 
-def test_what_is_not_ours_is_left_alone(one: Machine) -> None:
+def test_foreign_interfaces_are_left_alone(one: Machine) -> None:
     one.ip("link", "add", "swb5000", "type", "bridge")
     one.ip("link", "add", "swx77", "type", "vxlan", "id", "77", "dstport", "7948")
     made = one.install(network(), network(1))
-    assert "interface swb5000 is somebody else's" in str(made["net0"])
+    assert "interface swb5000 is not owned by this node" in str(made["net0"])
     assert made["net1"] == Bridge("swb5001", 1300)
     one.install()
     assert "swb5000" in one.ip("link")
@@ -127,7 +127,7 @@ def test_what_is_not_ours_is_left_alone(one: Machine) -> None:
     assert "swb5001" not in one.ip("link")
 
 
-def test_a_vxlan_id_that_is_taken_is_told(one: Machine) -> None:
+def test_a_vxlan_id_in_use_is_reported(one: Machine) -> None:
     one.ip("link", "add", "mine", "type", "vxlan", "id", "5000", "dstport", "7948")
     assert "VXLAN id 5000 is in use" in str(one.install(network())["net0"])
     one.ip("link", "del", "mine")
@@ -140,12 +140,12 @@ def test_a_vxlan_id_that_is_taken_is_told(one: Machine) -> None:
         ("1500", 0, Bridge("swb5000", 1450)),
         ("9000", 0, Bridge("swb5000", 8950)),
         ("1500", 1450, Bridge("swb5000", 1450)),
-        ("1500", 1451, "it asks for packets of 1451 bytes, and the way between nodes lets 1450"),
-        ("600", 0, "the interface of 192.0.2.1 lets 600 bytes through, too few"),
+        ("1500", 1451, "its MTU of 1451 bytes exceeds the 1450 that the path between nodes allows"),
+        ("600", 0, "the MTU of the interface with 192.0.2.1 is too small (600 bytes)"),
     ],
-    ids=["usual", "jumbo", "as-asked", "asks-too-much", "too-small"],
+    ids=["usual", "jumbo", "as-requested", "too-large", "too-small"],
 )
-def test_packets_are_as_large_as_the_way_allows(
+def test_the_mtu_follows_the_underlay(
     one: Machine, way: str, asked: int, expected: Bridge | str
 ) -> None:
     one.ip("link", "set", "eth0", "mtu", way)
@@ -153,23 +153,23 @@ def test_packets_are_as_large_as_the_way_allows(
     assert made == expected if isinstance(expected, Bridge) else expected in str(made)
 
 
-def test_a_data_address_that_this_machine_has_not_is_told(one: Machine) -> None:
+def test_a_missing_data_address_is_reported(one: Machine) -> None:
     one.ip("addr", "del", "192.0.2.1/24", "dev", "eth0")
-    assert "no interface of this machine has its data address" in str(
+    assert "no interface on this host has the node's data address" in str(
         one.install(network())["net0"]
     )
 
 
-def test_a_network_that_has_an_address_of_this_machine_is_not_made(one: Machine) -> None:
+def test_a_network_that_contains_a_host_address_is_not_created(one: Machine) -> None:
     one.install(network())
     one.ip("addr", "add", "10.128.0.9/32", "dev", "eth0")
     one.ip("addr", "add", "10.128.1.9/32", "dev", "eth0")
     made = one.install(network(), network(1))
-    assert made["net0"] == Bridge("swb5000", 1300), "what is there does no harm"
-    assert "its subnet has 10.128.1.9, which is this machine's own" in str(made["net1"])
+    assert made["net0"] == Bridge("swb5000", 1300), "an existing network is kept"
+    assert "its subnet contains this host's address 10.128.1.9" in str(made["net1"])
 
 
-def test_a_machine_tells_what_it_has_ways_to_besides_overlays(one: Machine) -> None:
+def test_host_subnets_exclude_overlays(one: Machine) -> None:
     one.install(network())
     one.ip("route", "add", "10.7.0.0/16", "via", "192.0.2.9")
     one.ip("route", "add", "default", "via", "192.0.2.9")
@@ -177,7 +177,7 @@ def test_a_machine_tells_what_it_has_ways_to_besides_overlays(one: Machine) -> N
     assert found == {"10.7.0.0/16": "eth0", "192.0.2.0/24": "eth0"}
 
 
-def test_gateways_are_the_same_and_their_bridges_are_not(one: Machine, machine: str) -> None:
+def test_nodes_share_the_gateway_address_but_not_its_mac(one: Machine, machine: str) -> None:
     one.install(network())
     mac = one.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
     one.install()
@@ -188,7 +188,7 @@ def test_gateways_are_the_same_and_their_bridges_are_not(one: Machine, machine: 
     assert not {mac[:5], theirs[:5]} & {"02:42"}, "no container has it"
 
 
-def test_a_tunnel_may_go_over_ipv6(one: Machine, machine: str) -> None:
+def test_the_underlay_can_be_ipv6(one: Machine, machine: str) -> None:
     one.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
     overlay = vxlan_overlay(machine, one.clock, address="2001:db8::1")
     wanted = network(peers={"10.128.0.7": "2001:db8::7"}, mtu_bytes=0)
@@ -197,7 +197,7 @@ def test_a_tunnel_may_go_over_ipv6(one: Machine, machine: str) -> None:
     assert found.peers == {"10.128.0.7": "2001:db8::7"}
 
 
-def test_peers_on_this_very_node_need_no_tunnel(one: Machine) -> None:
+def test_peers_on_the_same_node_need_no_entries(one: Machine) -> None:
     one.install(network(peers={**PEERS, "10.128.0.9": "192.0.2.1"}))
     [found] = asyncio.run(one.overlay.found())
     assert found.peers == PEERS

@@ -1,4 +1,4 @@
-"""Where SCTP cannot be carried, its ports are named with a reason, and all others answer."""
+"""Without SCTP support, SCTP ports are reported with a reason and all other ports work."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ TABLE = RoutingTable(
 NO_KERNEL_HAS_IT = 253
 
 
-async def test_the_mesh_router_names_ports_that_need_kernel_rules() -> None:
+async def test_the_mesh_router_reports_ports_that_need_kernel_rules() -> None:
     async with loopback() as stage:
         task = stage.endpoint("a", TCP)
         published = {Listener(SCTP, stage.port): (task,), Listener(TCP, stage.port): (task,)}
         for _ in range(2):
             closed = await stage.plane.install(RoutingTable(published))
             assert closed.keys() == {(SCTP, stage.port)}
-            assert f"port {stage.port}/sctp needs kernel rules" in closed[SCTP, stage.port]
+            assert f"port {stage.port}/sctp requires kernel rules" in closed[SCTP, stage.port]
         assert await stage.ask(TCP) == "a"
 
 
-async def test_all_other_ports_answer_on_a_kernel_without_sctp(
+async def test_other_ports_work_on_a_kernel_without_sctp(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     require_namespaces()
@@ -43,16 +43,15 @@ async def test_all_other_ports_answer_on_a_kernel_without_sctp(
         task = (stage.endpoint("a", TCP),)
         published = {Listener(SCTP, stage.port): task, Listener(TCP, stage.port): task}
         closed = await stage.plane.install(RoutingTable(published))
-        assert closed == {
-            (SCTP, stage.port): f"port {stage.port}/sctp: this kernel has no SCTP; modprobe sctp"
-        }
+        reason = "this kernel does not support SCTP; run modprobe sctp"
+        assert closed == {(SCTP, stage.port): f"port {stage.port}/sctp: {reason}"}
         assert await stage.ask(TCP) == "a"
 
 
-def test_a_kernel_without_sctp_is_asked_for_nothing_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sctp_ports_are_omitted_on_a_kernel_without_sctp(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "IPPROTO_SCTP", NO_KERNEL_HAS_IT)
     table, closed = SctpPorts().hold(TABLE)
-    why = "this kernel has no SCTP; modprobe sctp"
+    why = "this kernel does not support SCTP; run modprobe sctp"
     assert closed == {
         (SCTP, 3868): f"port 3868/sctp: {why}",
         (SCTP, 132): f"port 132/sctp: {why}",
@@ -60,19 +59,19 @@ def test_a_kernel_without_sctp_is_asked_for_nothing_of_it(monkeypatch: pytest.Mo
     assert table == RoutingTable({WEB: (TASK,)}, ports={VIRTUAL_WEB: (("10.5.0.1", 80),)})
 
 
-def test_nor_is_one_that_does_not_track_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sctp_needs_conntrack_support(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "IPPROTO_SCTP", socket.IPPROTO_TCP)  # every kernel has that
     (tmp_path / "nf_conntrack_max").touch()
     table, closed = SctpPorts(conntrack=tmp_path).hold(TABLE)
     assert table.endpoints.keys() == {WEB}
-    assert "does not track connections of SCTP" in closed[SCTP, 3868]
+    assert "has no conntrack support for SCTP" in closed[SCTP, 3868]
     (tmp_path / "nf_conntrack_sctp_timeout_established").touch()
     virtual = RoutingTable(ports=TABLE.ports)
     assert SctpPorts(conntrack=tmp_path).hold(virtual) == (virtual, {})
 
 
-def test_rules_are_for_ipv4_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sctp_is_ipv4_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "IPPROTO_SCTP", socket.IPPROTO_TCP)
     there = RoutingTable({Listener(SCTP, 3868, "fd00::5"): (TASK,)})
     _, closed = SctpPorts(conntrack=tmp_path).hold(there)
-    assert closed == {(SCTP, 3868): "port 3868/sctp cannot answer at fd00::5: only at IPv4"}
+    assert closed == {(SCTP, 3868): "port 3868/sctp cannot listen on fd00::5: IPv4 only"}

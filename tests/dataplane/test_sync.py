@@ -14,7 +14,7 @@ tables = st.dictionaries(
 
 
 @given(tables, tables)
-def test_the_steps_lead_from_the_old_table_to_the_new(old: Ports, new: Ports) -> None:
+def test_the_diff_turns_the_old_table_into_the_new(old: Ports, new: Ports) -> None:
     steps = difference(old, new)
     result = {**old, **steps.due}
     for listener in steps.closed:
@@ -25,7 +25,7 @@ def test_the_steps_lead_from_the_old_table_to_the_new(old: Ports, new: Ports) ->
 
 
 @given(tables, tables)
-def test_no_step_is_without_a_reason(old: Ports, new: Ports) -> None:
+def test_the_diff_is_minimal(old: Ports, new: Ports) -> None:
     steps = difference(old, new)
     assert steps.closed == old.keys() - new.keys()
     for listener in steps.due.keys() & old.keys():
@@ -33,6 +33,6 @@ def test_no_step_is_without_a_reason(old: Ports, new: Ports) -> None:
 
 
 @given(tables)
-def test_the_order_of_endpoints_means_nothing(table: Ports) -> None:
+def test_the_order_of_endpoints_is_ignored(table: Ports) -> None:
     turned = {listener: behind[::-1] for listener, behind in table.items()}
     assert difference(table, turned) == difference(table, table)

@@ -1,4 +1,4 @@
-"""Task ports on real packets between two machines, without an engine."""
+"""Task ports with real packets between two hosts, without an engine."""
 
 import asyncio
 import socket
@@ -18,11 +18,11 @@ from tests.machine import ip, one_machine
 
 pytestmark = pytest.mark.hosts
 PORT = 40000
-CANARY = b"nobody else reads this" * 100  # larger than the tunnels' MTU
+CANARY = b"secret canary payload." * 100  # larger than the tunnels' MTU
 
 
 def state(other, *, encrypted):
-    """Both machines have a task at the same UDP port."""
+    """Both hosts have a task at the same UDP port."""
     return TaskPorts(
         local=frozenset({LocalPort("udp", PORT, True, encrypted, 80, ("10.128.0.1",))}),
         remote={NodePort(other.address, "udp", PORT): encrypted},
@@ -107,7 +107,7 @@ def test_encrypted_traffic_fails_closed_and_is_repaired(ends):
 
 
 def check_published_port(ends, make_tables):
-    """A client of one machine's published port reaches the other's task. Shared with IPVS."""
+    """A client of one host's published port reaches the other's task. Shared with IPVS."""
     one, other = ends
     install(other, state(one, encrypted=True))
     install(one, state(other, encrypted=True))
@@ -125,5 +125,5 @@ def check_published_port(ends, make_tables):
     assert not any(CANARY[:50] in frame for frame in frames)
 
 
-def test_a_published_port_leads_through_the_tunnel(ends):
+def test_a_published_port_is_forwarded_through_the_tunnel(ends):
     check_published_port(ends, Kernel)

@@ -1,4 +1,4 @@
-"""Virtual addresses by the mesh router, on a bridge with Docker's rules."""
+"""VIPs served by the mesh router, on a bridge with Docker's rules."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def to(stage: Machines, task: str) -> RoutingTable:
 
 
 @pytest.mark.parametrize("protocol", [TCP, UDP])
-async def test_each_port_leads_to_the_same_of_a_task_that_sees_who_asks(
+async def test_each_port_maps_to_the_same_task_port_and_preserves_the_source(
     stage: Machines, protocol: str
 ) -> None:
     await stage.plane.install(virtual(stage, "a"))
@@ -51,7 +51,9 @@ async def test_each_port_leads_to_the_same_of_a_task_that_sees_who_asks(
         assert stage.seen == GATEWAY
 
 
-async def test_a_caller_is_whoever_has_its_address_on_the_bridge_now(stage: Machines) -> None:
+async def test_a_client_is_the_namespace_that_currently_has_its_address_on_the_bridge(
+    stage: Machines,
+) -> None:
     node = stage.machines["node"]
     address, callers = stage.address("c"), Callers(socket.if_nametoindex("br0"))
     stage.machines["other"].ip("addr", "add", "10.5.0.77/24", "dev", "lo")
@@ -66,7 +68,7 @@ async def test_a_caller_is_whoever_has_its_address_on_the_bridge_now(stage: Mach
             passing.remove()
 
 
-async def test_made_up_addresses_are_not_looked_for_without_end(
+async def test_lookups_for_unknown_addresses_are_limited(
     stage: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     callers, looks = Callers(socket.if_nametoindex("br0")), count()
@@ -77,7 +79,7 @@ async def test_made_up_addresses_are_not_looked_for_without_end(
     assert next(looks) == STRANGERS_MAX
 
 
-async def test_named_ports_are_carried_where_the_kernel_cannot_steer(
+async def test_declared_ports_work_without_sk_lookup(
     stage: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("swarmpy.dataplane.mesh.steering._LOOKUP_PROGRAM", 9999)
@@ -87,7 +89,7 @@ async def test_named_ports_are_carried_where_the_kernel_cannot_steer(
     assert await stage.ask_port(TCP, "c") == "a"
 
 
-async def test_it_takes_no_port_answers_no_stranger_and_leaves_nothing(stage: Machines) -> None:
+async def test_vips_use_no_host_port_reject_outsiders_and_leave_nothing(stage: Machines) -> None:
     node = stage.machines["node"]
     node.run("sysctl", "-q", "net.ipv4.ip_forward=1")
     node.run("iptables", "-P", "FORWARD", "ACCEPT")
@@ -103,7 +105,7 @@ async def test_it_takes_no_port_answers_no_stranger_and_leaves_nothing(stage: Ma
     assert "swa" not in node.ip("link")
 
 
-async def test_of_two_nodes_on_a_machine_the_second_takes_over(stage: Machines) -> None:
+async def test_the_second_node_on_a_host_takes_over(stage: Machines) -> None:
     first, second = stage.plane, virtual_mesh()
     await second.start()
     await first.install(to(stage, "a"))

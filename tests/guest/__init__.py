@@ -1,7 +1,7 @@
-"""What needs a kernel with WireGuard, IPVS and SCTP.
+"""Tests that need a kernel with WireGuard, IPVS and SCTP.
 
-`scripts/test` runs it by `scripts/qemu-guest`. An emulated processor is slow: few tests, small
-imports, no engine.
+`scripts/test` runs them through `scripts/qemu-guest`. An emulated CPU is slow, so there are few
+tests, with small imports and no engine.
 """
 
 from swarmpy.testing.conformance.data_plane import (
@@ -10,4 +10,4 @@ from swarmpy.testing.conformance.data_plane import (
 )
 
 OF_SCTP = (who_left_is_asked_no_more_and_who_came_is, a_virtual_address_leads_to_all_tasks)
-"""Promises that are enough for it: kernels carry it by the same rules as TCP."""
+"""These conformance checks suffice for SCTP, which uses the same kernel rules as TCP."""

@@ -7,7 +7,7 @@ import pytest
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Skip what is here where the kernel has no modules to load."""
+    """Skip these tests if the kernel cannot load the IPVS module."""
     if (
         shutil.which("modprobe")
         and subprocess.run(["modprobe", "-q", "ip_vs"], check=False).returncode == 0

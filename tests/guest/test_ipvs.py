@@ -1,4 +1,4 @@
-"""IPVS keeps the promises of a data plane with real traffic."""
+"""IPVS passes the data plane conformance suite with real traffic."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ async def tasks_on_other_nodes_and_processes_answer_too(stage: Stage, protocol: 
 
 
 @pytest.mark.timeout(600)
-async def test_ipvs_keeps_every_promise_of_a_data_plane(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
-    monkeypatch.setattr(data_plane, "ASKED", 9)  # IPVS asks in turn: nobody is met by chance
+    monkeypatch.setattr(data_plane, "ASKED", 9)  # round robin reaches every task in few requests
     async with stages.machines(IpvsRouter) as stage:
         await asyncio.to_thread(check_ipvs)
         for promise in (

@@ -1,4 +1,4 @@
-"""A whole node whose traffic IPVS carries."""
+"""A complete node with the IPVS data plane."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ services:
     deploy: {{replicas: 2}}
 """
 PORT = "C0000201:1F90 lc"
-"""192.0.2.1:8080 and its scheduler, as /proc/net/ip_vs has them."""
+"""192.0.2.1:8080 and its scheduler, as /proc/net/ip_vs lists them."""
 
 
 class OneNode(LoopbackSwarm):
-    """On a machine of its own, where each command takes half a minute."""
+    """A node on an emulated host, where each command takes half a minute."""
 
     def address(self, number: int) -> str:
         del number
@@ -39,7 +39,7 @@ class OneNode(LoopbackSwarm):
 
 @contextlib.contextmanager
 def disk_at(path: Path) -> Iterator[None]:
-    """Have a disk with room for tasks: the emulated machine's own is half of its memory."""
+    """Mount a filesystem with space for tasks. The guest's own is only half of its memory."""
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8g", "tmpfs", str(path)], check=True)
     try:
         yield
@@ -48,7 +48,7 @@ def disk_at(path: Path) -> Iterator[None]:
 
 
 @pytest.mark.timeout(600)
-def test_requests_pass_through_the_kernel_s_load_balancer_to_all_tasks(
+def test_requests_reach_all_tasks_through_ipvs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(loopback, "COMMAND_S", 300.0)
@@ -71,7 +71,7 @@ def test_requests_pass_through_the_kernel_s_load_balancer_to_all_tasks(
                     connections = [line.split()[-1] for line in tasks.splitlines()[1:3]]
                     return said == "hello" and len(connections) == 2 and "0" not in connections
 
-                until(both_were_asked, 60, "IPVS leads to both tasks")
+                until(both_were_asked, 60, "IPVS forwards to both tasks")
             finally:
                 swarm.end()
     finally:

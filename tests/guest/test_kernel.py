@@ -6,5 +6,5 @@ import pytest
 
 
 @pytest.mark.parametrize("module", ["wireguard", "ip_vs", "vxlan", "sctp"])
-def test_this_kernel_has_what_these_tests_are_for(module: str) -> None:
+def test_the_kernel_has_the_required_modules(module: str) -> None:
     subprocess.run(["modprobe", module], check=True)

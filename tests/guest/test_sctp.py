@@ -1,4 +1,4 @@
-"""Kernel rules carry SCTP as they carry TCP; `test_ipvs` shows it of IPVS."""
+"""The nftables data plane forwards SCTP like TCP. `test_ipvs` covers IPVS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ from tests.guest import OF_SCTP
 
 
 @pytest.mark.timeout(600)
-async def test_kernel_rules_keep_their_promises_for_sctp(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nftables_passes_the_conformance_checks_for_sctp(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
     monkeypatch.setattr(data_plane, "ASKED", 40)
     async with stages.machines() as stage:
@@ -53,7 +55,7 @@ async def who_comes_again_from_its_port_finds_another_task(stage: Machines, prot
         assert await client.answers() == "a"
         await stage.plane.install(published(stage, protocol, "b"))
         await stage.settled()
-        assert await client.answers() == "a", "what is open goes on"
+        assert await client.answers() == "a", "an open association continues"
     async with asyncio.timeout(10):
         who = "a"
         while who != "b":
@@ -64,7 +66,7 @@ async def who_comes_again_from_its_port_finds_another_task(stage: Machines, prot
 
 @asynccontextmanager
 async def from_port(stage: Machines, port: int) -> AsyncIterator[Client]:
-    """Give a client that always comes from one port, as many programs that speak SCTP do."""
+    """Provide a client with a fixed source port, as many SCTP programs have."""
     sock = stage.machines["client"].socket(*SOCKETS[SCTP])
     sock.bind((CLIENT, port))
     client = Client(sock, (NODE, stage.port))
@@ -82,7 +84,7 @@ async def who_comes_where_nobody_stands_is_refused_at_once(stage: Machines, prot
 
 
 def refuses_everybody() -> None:
-    """Let the kernel say so by ICMP as often as it is asked, not once a second to each."""
+    """Disable the ICMP rate limit, which allows only one error per second for each client."""
     Path("/proc/sys/net/ipv4/icmp_ratelimit").write_text("0")
 
 

@@ -1,4 +1,4 @@
-"""Encrypted networks by the kernel's own WireGuard."""
+"""Encrypted networks with the kernel's WireGuard."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from swarmpy.dataplane.overlay.wireguard import CARRIERS, KernelWireGuard, WireG
 from swarmpy.interfaces import Bridge
 from tests.dataplane.wireguard.machines import two_machines
 
-CANARY = b"nobody else reads this"
+CANARY = b"secret canary payload."
 
 
-def test_containers_talk_and_nobody_reads_or_injects() -> None:
+def test_traffic_flows_and_cannot_be_read_or_injected() -> None:
     with two_machines(CARRIERS, CARRIERS) as (one, other):
         assert one.install(other) == other.install(one) == Bridge("swb5000", 1390)
         assert one.overlay.tunnel.words == KernelWireGuard.words
@@ -28,7 +28,7 @@ def test_containers_talk_and_nobody_reads_or_injects() -> None:
         assert not one.hears(other, CANARY)
 
 
-def test_the_kernel_and_the_program_talk_whoever_begins() -> None:
+def test_kernel_and_userspace_interoperate_with_either_initiator() -> None:
     subprocess.run(["modprobe", "tun"], check=True)
     with two_machines(CARRIERS, (WireGuardProgram(),)) as ends:
         for here, there in (ends, ends[::-1]):
@@ -36,8 +36,8 @@ def test_the_kernel_and_the_program_talk_whoever_begins() -> None:
             here.start_container(1390)
         for first, second in (ends, ends[::-1]):
             for here, there in (ends, ends[::-1]):
-                here.install(here)  # their sessions are forgotten
+                here.install(here)  # discards their sessions
                 here.install(there)
             assert any(second.hears(first, CANARY) for _ in range(20))
-            first.install(second, preshared=b"n" * 32)  # a session outlasts that
+            first.install(second, preshared=b"n" * 32)  # existing sessions survive a new key
             assert any(first.hears(second, CANARY) for _ in range(20))

@@ -1,1 +1,1 @@
-"""What names mean to a container, which depends on who asks."""
+"""Service discovery: resolves DNS names for a container, scoped to its networks and stack."""

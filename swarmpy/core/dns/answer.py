@@ -1,11 +1,10 @@
-"""Answers one question of one container, or says that it is for others to answer.
+"""Answers a container's DNS query from the node's zone.
 
-(what the node knows, who asks, name, kind) -> records | no such name | None: not ours
+    (zone, client scope, name, type) -> records | NXDOMAIN | None: forward the query upstream
 
-Leaves out of what a node was told the addresses that its containers do not reach.
-
-A bridge is one for each engine, though its network has the same addresses everywhere. Nodes on
-loopback addresses are on one machine, and share its engine.
+Also filters out of the zone the addresses that the node's containers cannot reach. A bridge network
+is local to each engine, although it has the same subnet everywhere. Nodes with loopback addresses
+run on one host and share its engine.
 """
 
 from __future__ import annotations
@@ -40,14 +39,20 @@ from swarmpy.pb.types_pb2 import PortConfig
 
 
 def same_engine(node_id: str, address: str, hosts: Mapping[str, str]) -> set[str]:
-    """Return the nodes whose containers are on this node's bridges. `hosts`: id -> address."""
+    """Return the nodes whose containers share this node's bridges.
+
+    `hosts` maps node ids to addresses.
+    """
     if not _is_loopback(address):
         return {node_id}
     return {node_id, *(key for key, host in hosts.items() if _is_loopback(host))}
 
 
 def leads_to_other_ports(service: ServiceEndpoints) -> bool:
-    """Say whether who asks a load balancer's tasks in its place would ask at a wrong port."""
+    """Return whether any port of a load balancer maps to a different target port.
+
+    A client that connected directly to the tasks would then use the wrong port.
+    """
     return any(to != one.port for one in service.balancer.ports for to in one.targets.values())
 
 
@@ -58,10 +63,10 @@ def within_reach(
     *,
     with_virtual: bool,
 ) -> Iterator[ServiceEndpoints]:
-    """Yield the services as the containers of a node see them.
+    """Yield the services with only the addresses that this node's containers can reach.
 
-    Networks in `spanning` reach over nodes; on others only tasks of the nodes `here` are there.
-    Without `with_virtual` nobody here answers on services' own addresses.
+    Networks in `multi_node` span nodes. On other networks, only tasks on `local_nodes` are
+    reachable. `with_virtual` is False if this node does not serve VIPs.
     """
     for service in services:
         local = {one.network_id for one in service.networks} - set(spanning)
@@ -101,13 +106,13 @@ def _is_loopback(address: str) -> bool:
 
 
 NAME_MAX = 255
-"""Characters of a name. Source: RFC 1035, 2.3.4."""
+"""Maximum length of a name, in characters. Source: RFC 1035, 2.3.4."""
 
 
 def answer(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
-    """Return what to say to `asker`; None when the swarm has nothing to say of the name.
+    """Return the answer for a client, or None if the query must be forwarded upstream.
 
-    `name` is without its last dot; `kind` is "A", "AAAA", "PTR", "SRV" or any other.
+    `name` has no trailing dot. `record_type` is "A", "AAAA", "PTR", "SRV" or any other type.
     """
     name = name.lower()
     if len(name) > NAME_MAX:
@@ -123,12 +128,12 @@ def answer(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
 
 
 def _is_ours(book: Book, name: str) -> bool:
-    """Say whether nobody else may answer: no query of the swarm's own domain leaves the node."""
+    """Return whether the name is in the cluster domain. Such queries never leave the node."""
     return name == book.domain or name.endswith((f".{book.domain}", SVC))
 
 
 def _elsewhere(book: Book, asker: Asker, what: Meaning, kind: str) -> Answer | None:
-    """Answer for a name that only stands for another one; that may be the swarm's own."""
+    """Answer for a service with an external name, which may itself be a name in the cluster."""
     name = next((one.external_name for one in what.services if one.external_name), "").strip(".")
     if not name:
         return None
@@ -151,16 +156,16 @@ def _addresses(book: Book, what: Meaning, asker: Asker, kind: str) -> Answer:
 
 
 def _tasks_alone(what: Meaning) -> Meaning:
-    """Let services mean their tasks: their own addresses are of IPv4.
+    """Resolve services to their tasks instead of their VIPs, which are IPv4 only.
 
-    Services whose ports are not those of their tasks are left out.
+    Load balancers with their own ports are omitted, because the tasks' ports may differ.
     """
     direct = tuple(one for one in what.services if not one.balancer.ports)
     return replace(what, services=direct, each=True)
 
 
 def _port(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
-    """Answer for `_port._protocol.SERVICE`, where the port is its name or its number."""
+    """Answer a query for `_port._protocol.SERVICE`. The port is given by name or by number."""
     port, _, rest = name[1:].partition("._")
     protocol, _, service_name = rest.partition(".")
     what = meaning(book, service_name, asker) if service_name else None
@@ -183,7 +188,7 @@ def _port(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
 
 
 def _ports(service: ServiceEndpoints, port: str, protocol: str, asker: Asker) -> Iterator[int]:
-    """Yield where a port answers: of a load balancer with an address, there; else at the tasks."""
+    """Yield the matching port numbers: a load balancer's own if it has a VIP, else the tasks'."""
     if not service.HasField("balancer"):
         for frontend in service.frontends:
             if _is_meant(frontend.port, frontend.port.target, port, protocol):
@@ -200,7 +205,7 @@ def _is_meant(one: PortConfig | VirtualPort, number: int, port: str, protocol: s
 
 
 def _targets(book: Book, service: ServiceEndpoints, asker: Asker) -> Iterator[tuple[str, str]]:
-    """Yield (full name, address): of the service where it has an address, else of its tasks."""
+    """Yield (FQDN, address) for the service's VIP, or for each of its tasks if it has no VIP."""
     members = {address_of(member, asker): member for member in service.members}
     for address in addresses_of(Meaning(services=(service,)), asker):
         yield canonical(book, service, members.get(address), address), address

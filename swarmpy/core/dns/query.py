@@ -1,17 +1,15 @@
-"""Reads a name: which services, or which of their tasks, it speaks of.
+"""Resolves a DNS name to the services or tasks that it refers to, and parses reverse names.
 
     web  web.STACK  STACK_web  ALIAS          a service
-    tasks.web  (and each of the above)        its ready tasks
-    db-0  db-0.db  10-128-0-7.web             one of them
+    tasks.web  (or any form above)            its ready tasks
+    db-0  db-0.db  10-128-0-7.web             a single task
     web.STACK.svc.DOMAIN  db-0.db.STACK.svc.DOMAIN  10-128-0-7.STACK.pod.DOMAIN
 
-A stack is what Kubernetes calls a namespace. Names and stacks may hold dots, so every way to read
-one is tried, the shortest stack first.
-Source: https://github.com/kubernetes/dns/blob/master/docs/specification.md
+A stack corresponds to a Kubernetes namespace. Service and stack names may contain dots, so every
+split is tried, starting with the shortest stack name.
 
-Reads the names that ask what an address is called.
-
-Source: RFC 1035, 3.5 (in-addr.arpa) and RFC 3596, 2.5 (ip6.arpa).
+Sources: https://github.com/kubernetes/dns/blob/master/docs/specification.md;
+RFC 1035, 3.5 (in-addr.arpa); RFC 3596, 2.5 (ip6.arpa).
 """
 
 from __future__ import annotations
@@ -29,12 +27,12 @@ V6 = ".ip6.arpa"
 
 
 def is_reverse(name: str) -> bool:
-    """Say whether a name in lower case asks for an address, whole or not."""
+    """Return whether a lowercase name is in a reverse zone. The address may be incomplete."""
     return name.endswith((V4, V6))
 
 
 def address_in(name: str) -> str | None:
-    """Return the address that a name asks for; None when it does not hold a whole one."""
+    """Return the address in a reverse name, or None if it is not a complete address."""
     if name.endswith(V4):
         text = ".".join(reversed(name.removesuffix(V4).split(".")))
     else:
@@ -50,7 +48,7 @@ def address_in(name: str) -> str | None:
 
 
 def reverse_name(address: str) -> str:
-    """Return the name that asks what an address is called."""
+    """Return the name for a reverse (PTR) lookup of an address."""
     return ipaddress.ip_address(address).reverse_pointer
 
 
@@ -61,16 +59,16 @@ POD = ".pod"
 
 @dataclass(frozen=True, slots=True)
 class Meaning:
-    """What a name stands for. None of the lists: it only has names below it."""
+    """What a name refers to. With no services and no tasks, it is an empty non-terminal."""
 
     services: tuple[ServiceEndpoints, ...] = ()
     each: bool = False
-    """Of `services` every ready task is meant, whatever the service's own address."""
+    """Resolve `services` to all their ready tasks, even if they have a VIP."""
     tasks: tuple[tuple[ServiceEndpoints, ServiceMember], ...] = ()
 
 
 def meaning(book: Book, name: str, asker: Asker) -> Meaning | None:
-    """Return what a name in lower case means; None when it is no name that the asker can see."""
+    """Resolve a lowercase name. Return None if no such name is visible to the client."""
     domain = f".{book.domain}"
     if f".{name}".endswith(domain):
         return _in_domain(book, f".{name}".removesuffix(domain).removeprefix("."), asker)
@@ -85,7 +83,7 @@ def meaning(book: Book, name: str, asker: Asker) -> Meaning | None:
 
 
 def addresses_of(what: Meaning, asker: Asker) -> list[str]:
-    """Return the addresses that a meaning stands for, none twice, on networks of the asker's."""
+    """Return the distinct addresses of a resolved name on the client's networks."""
     found: list[str] = []
     for service in what.services:
         own = next((n.virtual_address for n in shared(service, asker) if n.virtual_address), "")
@@ -98,7 +96,7 @@ def addresses_of(what: Meaning, asker: Asker) -> list[str]:
 
 
 def address_of(member: ServiceMember, asker: Asker) -> str:
-    """Return where the asker reaches a task; "" when they share no network."""
+    """Return a task's address on a network that it shares with the client, or "" if none."""
     on = {one.network_id: one.address for one in member.addresses}
     return plain(next((on[key] for key in asker.networks if key in on), ""))
 
@@ -106,7 +104,7 @@ def address_of(member: ServiceMember, asker: Asker) -> str:
 def canonical(
     book: Book, service: ServiceEndpoints, member: ServiceMember | None, address: str
 ) -> str:
-    """Return the full name of a service, or of one of its tasks."""
+    """Return the FQDN of a service, or of one of its tasks."""
     name = f"{short_name(service)}.{namespace(service)}{SVC}.{book.domain}"
     if member is None:
         return name
@@ -114,7 +112,7 @@ def canonical(
 
 
 def dashed(address: str) -> str:
-    """Return the label of a task without a name: its address, without dots and colons."""
+    """Return the label of an unnamed task: its address, with dashes for dots and colons."""
     return address.replace(".", "-").replace(":", "-")
 
 
@@ -134,7 +132,7 @@ def _in_domain(book: Book, name: str, asker: Asker) -> Meaning | None:
 
 
 def _in_namespaces(book: Book, name: str, asker: Asker) -> Meaning | None:
-    """Return the meaning of a name whose end is a stack."""
+    """Resolve a name that ends with a stack name."""
     if book.has_namespace(name, asker):
         return Meaning()
     for left, stack in reversed(list(_splits(name))):
@@ -176,7 +174,7 @@ def _tasks_named(
 
 
 def _splits(name: str) -> Iterator[tuple[str, str]]:
-    """Yield what is before and after each dot, the first dot first."""
+    """Yield the parts before and after each dot, from left to right."""
     at = name.find(".")
     while at >= 0:
         yield name[:at], name[at + 1 :]
@@ -184,8 +182,9 @@ def _splits(name: str) -> Iterator[tuple[str, str]]:
 
 
 def _nearest(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ...]:
-    """Return the load balancers that stand apart, if there are any: a service may be called as
-    the one that leads to it.
+    """Return only the standalone load balancers, if there are any.
+
+    A service may have the same name as the load balancer in front of it.
     """
     found = tuple(services)
     return tuple(one for one in found if one.HasField("balancer")) or found

@@ -1,4 +1,4 @@
-"""What is asked, who asks, and what the answer is, as values."""
+"""Value types for DNS resolution: the client's scope, records and answers."""
 
 from __future__ import annotations
 
@@ -6,36 +6,36 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 TTL_S = 1
-"""How long an answer about the swarm may be kept: a task that ended is asked for no longer."""
+"""TTL of cluster records. It is short so that clients soon stop using a task that has exited."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asker:
-    """What decides which services a container sees, and which of them a short name means."""
+    """Determines which services a container can see, and how its short names are resolved."""
 
     networks: tuple[str, ...]
-    """Ids; of two that lead to the same task, the earlier is taken."""
+    """Network ids. If a task is reachable on several, the first is used."""
     stack: str = ""
-    """Its own; empty is none."""
+    """The client's stack, or empty if it has none."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class AddressRecord:
-    """A or AAAA, as the address is."""
+    """An A or AAAA record, depending on the address family."""
 
     address: str
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class PointerRecord:
-    """PTR: what an address is called."""
+    """A PTR record."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class ServiceRecord:
-    """SRV: where one port of a service answers."""
+    """An SRV record: the host name and number of a service port."""
 
     port: int
     name: str
@@ -46,15 +46,15 @@ Record: TypeAlias = AddressRecord | PointerRecord | ServiceRecord
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What to say of a name that the swarm answers for."""
+    """The answer for a name for which the cluster is authoritative."""
 
     records: tuple[Record, ...] = ()
-    """Of the kind that was asked for; none of a name that exists: it has others."""
+    """Records of the requested type. Empty if the name exists but has none of that type."""
     exists: bool = True
     further: tuple[tuple[str, AddressRecord], ...] = ()
-    """The addresses of the names in `records`."""
+    """The additional section: addresses of the names in `records`."""
     instead: str = ""
-    """It stands for this name, of which only others know."""
+    """If set, the name is an alias of this one, which must be resolved upstream."""
 
 
 NO_SUCH_NAME = Answer(exists=False)

@@ -1,4 +1,4 @@
-"""All that one node knows of services, by the names that they and their tasks go by."""
+"""The DNS zone of one node: the services and tasks known to it, indexed by name and address."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ NO_STACK = "default"
 
 
 class Owner(NamedTuple):
-    """Whose an address is."""
+    """The service or task that an address belongs to."""
 
     service: ServiceEndpoints
     network_id: str
     member: ServiceMember | None
-    """None: it is the service's own."""
+    """None if the address is the service's VIP."""
 
 
 class Page:
-    """One service. What is found out about it serves every book that it is in."""
+    """The records of one service. They are computed lazily and shared between zones."""
 
     def __init__(self, service: ServiceEndpoints) -> None:
         self.service = service
@@ -47,7 +47,10 @@ class Page:
 
     @cached_property
     def askers(self) -> dict[str, Asker]:
-        """By address. Whoever stands behind a load balancer may be of another stack."""
+        """Client scopes by task address.
+
+        Empty for a load balancer, because its tasks may belong to another stack.
+        """
         service = self.service
         members = () if service.HasField("balancer") else service.members
         return {at: who for one in members for at, who in _asking(one.addresses, service.stack)}
@@ -76,7 +79,7 @@ class Page:
 
 
 class _Index:
-    """Services by what they are called: in full, in their stack, and otherwise."""
+    """Services indexed by full name, by name within their stack, by alias and by stack."""
 
     def __init__(self, pages: Iterable[Page]) -> None:
         self.whole: dict[str, list[ServiceEndpoints]] = defaultdict(list)
@@ -92,9 +95,9 @@ class _Index:
 
 
 class Book:
-    """Never changes; a change of what is known makes another one. Names are in lower case.
+    """An immutable snapshot; any change creates a new zone. Names are lowercase.
 
-    Nothing is found out before a question needs it: whoever makes a book has other things to do.
+    Indexes are built by the first query that needs them, so creating a zone is cheap.
     """
 
     def __init__(
@@ -105,7 +108,7 @@ class Book:
         domain: str = DOMAIN,
         dual_stack: DualStack = IPV4_ALONE,
     ) -> None:
-        """`services` are what the node was told of, `tasks` what runs on it."""
+        """`services` are those that the node has received; `tasks` are its local tasks."""
         self.dual_stack = dual_stack
         self.domain = domain.strip(".").lower()
         self._given = list(services)
@@ -124,10 +127,10 @@ class Book:
     def _index(self) -> _Index:
         return _Index(self._pages)
 
-    # --- who asks
+    # --- client scopes
 
     def asker(self, network_id: str, address: str) -> Asker | None:
-        """Return who asks from `address` on a network; None when nobody there can have it."""
+        """Return the scope of the client at `address`, or None if it cannot be on this network."""
         known = self._own_askers.get(address) or self._askers.get(address)
         if known is not None:
             return known
@@ -144,27 +147,27 @@ class Book:
 
     @cached_property
     def _askers(self) -> dict[str, Asker]:
-        """Tasks of other nodes, too: one engine may run the tasks of several nodes."""
+        """Includes other nodes' tasks, because several nodes may share one engine."""
         return _joined(page.askers for page in self._pages)
 
     @cached_property
     def subnets(self) -> dict[str, Subnet]:
-        """Network id -> the addresses that containers have there, as far as any is known."""
+        """Network id -> subnet, for each network in which a task address is known."""
         samples = _samples(one for task in self._tasks for one in task.addresses)
         samples |= _joined(page.samples for page in self._pages)
         return {key: ipaddress.ip_interface(one).network for key, one in samples.items()}
 
     def on(self, network_id: str) -> list[ServiceEndpoints]:
-        """Return the services that are on a network."""
+        """Return the services attached to a network."""
         return [s for s in self.services if any(n.network_id == network_id for n in s.networks)]
 
-    # --- what is called so
+    # --- lookup by name
 
     def called(self, name: str, asker: Asker) -> list[ServiceEndpoints]:
-        """Return the services that the asker shares a network with and `name` means to it.
+        """Return the services that match `name` and share a network with the client.
 
-        The nearest win: those of its own stack, then the one with just this name, then what is
-        called so in other stacks. Several share a name only as an alias.
+        Services in the client's own stack take precedence, then an exact match of the full name,
+        then services in other stacks. Several services can share a name only as an alias.
         """
         others = [one for one in self._index.other.get(name, ()) if _goes_by(one, name, asker)]
         for found in (
@@ -178,14 +181,14 @@ class Book:
         return []
 
     def in_namespace(self, name: str, stack: str, asker: Asker) -> list[ServiceEndpoints]:
-        """Return the service of a stack that is called so in its manifest."""
+        """Return the service that has this name in the stack's manifest."""
         return [one for one in self._index.short.get((stack, name), ()) if shared(one, asker)]
 
     def has_namespace(self, stack: str, asker: Asker) -> bool:
         return any(shared(one, asker) for one in self._index.stack.get(stack, ()))
 
     def tasks_called(self, name: str, asker: Asker) -> list[tuple[ServiceEndpoints, ServiceMember]]:
-        """Return the tasks with a name of their own, those of the asker's stack before others."""
+        """Return the tasks with this name, preferring those in the client's stack."""
         found = [
             (service, member)
             for service, member in self._own_names.get(name, ())
@@ -203,7 +206,7 @@ class Book:
         return names
 
     def owner(self, address: str) -> Owner | None:
-        """Return whose an address is, of services' and of their ready tasks'."""
+        """Return the service or ready task that has this address."""
         return self._owners.get(address)
 
     @cached_property
@@ -217,7 +220,7 @@ def _asking(held: Sequence[NetworkAddress], stack: str) -> Iterator[tuple[str, A
 
 
 def _samples(held: Iterable[NetworkAddress]) -> dict[str, str]:
-    """Return an address of each network, with its prefix length."""
+    """Return one address per network, with its prefix length."""
     return {one.network_id: one.address for one in held if "/" in one.address}
 
 
@@ -226,7 +229,7 @@ def _joined(parts: Iterable[dict[str, T]]) -> dict[str, T]:
 
 
 def shared(service: ServiceEndpoints, asker: Asker) -> list[ServiceNetwork]:
-    """Return the networks that both are on, in the asker's order."""
+    """Return the networks that the service shares with the client, in the client's order."""
     of_service = {one.network_id: one for one in service.networks}
     return [of_service[key] for key in asker.networks if key in of_service]
 
@@ -236,12 +239,12 @@ def namespace(service: ServiceEndpoints) -> str:
 
 
 def short_name(service: ServiceEndpoints) -> str:
-    """Return what the service is called in its stack's manifest."""
+    """Return the service's name in its stack's manifest."""
     return _without_stack(service.name, service)
 
 
 def own_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]:
-    """Yield what a task is called that no other task of its service is, the shortest first."""
+    """Yield the names that identify a task within its service, shortest first."""
     common = {alias for one in service.networks for alias in one.aliases}
     names = {alias for one in member.addresses for alias in one.aliases if alias not in common}
     if member.name:
@@ -250,7 +253,7 @@ def own_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]
 
 
 def plain(address: str) -> str:
-    """Return an address without its prefix length, written as everybody writes it."""
+    """Return an address in canonical form, without its prefix length."""
     host = address.partition("/")[0]
     return str(ipaddress.ip_address(host)) if ":" in host else host
 
@@ -262,7 +265,7 @@ def _without_stack(name: str, service: ServiceEndpoints) -> str:
 
 
 def _goes_by(service: ServiceEndpoints, name: str, asker: Asker) -> bool:
-    """Say whether the service is called so on a network of the asker's."""
+    """Return whether the service has this name or alias on one of the client's networks."""
     networks = shared(service, asker)
     if short_name(service) == name:
         return bool(networks)

@@ -1,0 +1,1 @@
+"""Pure networking logic: endpoints, routing tables, overlays and network policies."""

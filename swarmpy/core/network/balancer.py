@@ -1,6 +1,6 @@
-"""Says in one sentence why nobody answers behind a load balancer.
+"""Selects the tasks behind a standalone load balancer and builds the endpoints sent to nodes.
 
-Which tasks stand behind a load balancer that stands apart, and what nodes are told of it.
+Also explains why a load balancer has no working endpoints.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortCon
 
 
 def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
-    """Say whether a load balancer selects a task, in whatever state. Nothing selects nobody."""
+    """Return whether the selector matches a task, in any state. An empty one matches none."""
     labels = labels_of(task.spec)
     return bool(spec.selector) and all(
         labels.get(key) == value for key, value in spec.selector.items()
@@ -40,19 +40,19 @@ def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
 
 
 def is_asked(spec: LoadBalancerSpec, task: Task) -> bool:
-    """Say whether a selected task is in a state to get traffic."""
+    """Return whether a selected task is in a state to receive traffic."""
     return is_running(task) and wants_to_run(task) if spec.unready else counts_for_service(task)
 
 
 def weight_of(spec: LoadBalancerSpec, task: Task) -> int:
-    """Return how many times as many connections as others a selected task gets."""
+    """Return a selected task's relative share of connections."""
     labels = labels_of(task.spec)
     fits = (one.weight for one in spec.weights if labels.get(one.label) == one.value)
     return next(fits, 1)
 
 
 def target_of(port: BalancedPort, task: Task) -> int:
-    """Return the port of a task that a load balancer's leads to; 0 when it has none so called."""
+    """Return the task port that a load balancer port maps to; 0 if no port has that name."""
     if not port.target_name:
         return port.target or port.port
     named = (one.target for one in task.ports if one.name == port.target_name)
@@ -66,8 +66,10 @@ def balancer_endpoints(
     find_network: Callable[[str], Network | None],
     stack: str = "",
 ) -> ServiceEndpoints:
-    """Return what a node needs to know of a load balancer. `tasks` stand behind it; `find_network`
-    takes what a spec calls a network; `stack` is the name of its own.
+    """Return the endpoints of a load balancer, as they are sent to nodes.
+
+    `tasks` are its backends, `find_network` resolves a network reference in a spec, and `stack` is
+    the name of its stack.
     """
     live = within_reach(tasks, nodes)
     return ServiceEndpoints(
@@ -101,8 +103,9 @@ def balancer_endpoints(
 
 
 def _reached(port: BalancedPort) -> Iterator[PortConfig]:
-    """Yield a port as those of a service, called by its own number: every node may have a route
-    to it. At external addresses, that number answers itself.
+    """Yield a load balancer port as service ports, identified by the load balancer's number.
+
+    Any node may have a route to the port. External addresses serve it at that same number.
     """
     for published, address in ((port.published, ""), *((port.port, one) for one in port.addresses)):
         yield PortConfig(
@@ -137,14 +140,15 @@ def _networks(
 
 
 def trouble(row: LoadBalancer, selected: Iterable[Task], networks: Iterable[str]) -> str:
-    """Return what is wrong; "" when all ports lead to somebody, or nobody is wanted behind it.
+    """Return what is wrong, or "" if every port has an endpoint or none is expected.
 
-    `selected` are the tasks with its labels, `networks` the ids of its networks.
+    `selected` are the tasks that match the selector; `networks` are the ids of the load balancer's
+    networks.
     """
     if row.allocation_error or row.spec.external_name:
         return row.allocation_error
     if not row.spec.selector:
-        return "it selects nobody: it has no selector"
+        return "it has no selector, so it selects no tasks"
     kept = [task for task in selected if keeps_slot(task)]
     labels = ", ".join(sorted(label_of(*pair) for pair in row.spec.selector.items()))
     if not kept:
@@ -152,24 +156,24 @@ def trouble(row: LoadBalancer, selected: Iterable[Task], networks: Iterable[str]
     asked = [task for task in kept if is_asked(row.spec, task) and weight_of(row.spec, task)]
     if not asked:
         why = f"{task_name(kept[0])} {_state(row.spec, kept[0])}"
-        return f"none of {len(kept)} tasks with {labels} gets connections: {why}"
+        return f"no task with {labels} receives connections ({len(kept)} selected): {why}"
     on = set(networks)
     if on and not any(held.network_id in on for task in asked for held in task.addresses):
-        return f"the tasks with {labels} are on none of its networks"
+        return f"the tasks with {labels} are not attached to any of its networks"
     return next(filter(None, (_lost(port, asked) for port in row.ports)), "")
 
 
 def _state(spec: LoadBalancerSpec, task: Task) -> str:
     if not weight_of(spec, task):
         return "has weight 0"
-    return "runs, and is not ready" if is_running(task) else "does not run yet"
+    return "is running but not ready" if is_running(task) else "is not running yet"
 
 
 def _lost(port: BalancedPort, asked: Sequence[Task]) -> str:
-    """Return why a port leads nowhere."""
+    """Return why a port has no endpoints, or "" if it has some."""
     targets = {task.id: target_of(port, task) for task in asked}
     if not any(targets.values()):
-        return f"no task behind it has a port called {port.target_name}"
+        return f"no selected task has a port named {port.target_name}"
     if port.published and not any(
         (bound.protocol, bound.target) == (port.protocol, targets[task.id])
         for task in asked
@@ -177,7 +181,7 @@ def _lost(port: BalancedPort, asked: Sequence[Task]) -> str:
     ):
         target = port_name(port.protocol, max(targets.values()))
         return (
-            f"published port {port_name(port.protocol, port.published)} reaches nobody: the tasks' "
-            f"services do not name {target} among their ports"
+            f"published port {port_name(port.protocol, port.published)} has no endpoints: the "
+            f"services of the selected tasks do not declare port {target}"
         )
     return ""

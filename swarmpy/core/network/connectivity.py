@@ -1,5 +1,7 @@
-"""What a node can try of its own traffic, as its containers and clients meet it: names, services'
-own addresses, published ports. Some of each, so that a busy node answers as soon as any.
+"""Plans a node's connectivity checks: DNS, VIPs and published ports.
+
+The checks take the same paths as containers and clients. Their number is capped, so that a busy
+node reports as quickly as any other.
 """
 
 from __future__ import annotations
@@ -27,15 +29,18 @@ VIRTUAL: Final = "virtual"
 PUBLISHED: Final = "published"
 NAMES_PORT: Final = 53
 ANY_PORT: Final = 9
-"""Where nobody listens: a task that refuses was reached. Source: RFC 863."""
+"""The discard port, which is normally closed: a refusal proves that the task is reachable.
+
+Source: RFC 863.
+"""
 NETWORKS_MAX: Final = 8
 CALLS_MAX: Final = 32
-"""To services' own addresses, and as many to published ports."""
+"""Maximum number of VIP checks, and likewise of published port checks."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class End:
-    """A task's end of a network, which a question can be sent from."""
+    """A task's address on a network, from which a check can be sent."""
 
     task_id: str
     address: str
@@ -43,41 +48,43 @@ class End:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One question: who is asked, and from where."""
+    """One check: its target and its source."""
 
     purpose: str
     host: str
     port: int
     end: End | None = None
-    """None: the node itself asks."""
+    """None if the check is sent from the node itself."""
     about: str = ""
-    """Of names the network, of a service's own address the service."""
+    """The network's name for a DNS check, or the service's name for a VIP check."""
     name: str = ""
-    """That is looked up."""
+    """The name to look up."""
     means: frozenset[str] = frozenset()
-    """The addresses behind the name: an answer has one of them."""
+    """The addresses of that name. The response must contain one of them."""
 
 
 @dataclass(frozen=True)
 class Traffic:
-    """What a node knows of what it carries."""
+    """The network state of a node, from which its checks are planned."""
 
     book: Book = field(default_factory=Book)
     tasks: Sequence[Task] = ()
-    """Its own."""
+    """The node's own tasks."""
     networks: Mapping[str, Network] = field(default_factory=dict)
     unnamed: Collection[str] = ()
-    """Networks where it cannot answer for names, which it tells anyhow."""
+    """Networks on which the node cannot serve DNS. That is reported separately."""
     published: Mapping[Listener, Sequence[Endpoint]] = field(default_factory=dict)
     host: str = ""
-    """Where published ports answer."""
+    """The address on which published ports listen."""
     guards: Collection[Guard] = ()
     limited_ids: Collection[str] = ()
-    """Services that network policies shut to some: silence says nothing of them."""
+    """Services whose ingress is restricted by a network policy, so a timeout proves nothing."""
 
     @cached_property
     def limited_tasks(self) -> set[str]:
-        """Those that need not answer: by a policy, or because they are called before ready."""
+        """Tasks that may not respond: a policy restricts them, or they get traffic while
+        unready.
+        """
         limited = [
             one for one in self.book.services if one.id in self.limited_ids or one.balancer.unready
         ]
@@ -85,18 +92,18 @@ class Traffic:
 
     @cached_property
     def limited_addresses(self) -> set[str]:
-        """Those of tasks here that may not speak to everybody."""
+        """Addresses of local tasks whose egress is restricted."""
         return {address for one in self.guards if one.limits_egress for address in one.addresses}
 
 
 def trials_of(traffic: Traffic) -> tuple[list[Trial], list[str]]:
-    """Return what to try, and in words how much is left out."""
+    """Return the checks to run, and descriptions of what was skipped."""
     ends = _ends(traffic)
     few = dict(islice(ends.items(), NETWORKS_MAX))
     virtual, published = list(_virtual(traffic, few)), list(_published(traffic))
     left = {
         "networks": len(ends) - len(few),
-        "services' own addresses": len(virtual) - CALLS_MAX,
+        "VIPs": len(virtual) - CALLS_MAX,
         "published ports": len(published) - CALLS_MAX,
     }
     trials = [*_names(traffic, few), *virtual[:CALLS_MAX], *published[:CALLS_MAX]]
@@ -104,7 +111,7 @@ def trials_of(traffic: Traffic) -> tuple[list[Trial], list[str]]:
 
 
 def _ends(traffic: Traffic) -> dict[str, End]:
-    """Return network id -> an end there, of a task that may speak to everybody if there is one."""
+    """Return a source for each network id, preferring tasks with unrestricted egress."""
     found = sorted(
         (held.network_id, plain(held.address) in traffic.limited_addresses,
          End(task.id, plain(held.address)))
@@ -118,7 +125,7 @@ def _ends(traffic: Traffic) -> dict[str, End]:
 
 
 def _names(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
-    """Yield a question for each network."""
+    """Yield a DNS check for each network."""
     for network_id, end in ends.items():
         network = traffic.networks[network_id]
         if network.subnet and network_id not in traffic.unnamed:
@@ -128,7 +135,7 @@ def _names(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
 
 
 def _known_name(book: Book, network_id: str, address: str) -> tuple[str, frozenset[str]]:
-    """Return the name of a service that has addresses there; of none, the swarm's own domain."""
+    """Return a service name and its addresses on the network, or else the cluster domain."""
     asker = book.asker(network_id, address)
     for service in book.on(network_id) if asker else ():
         assert asker is not None
@@ -141,7 +148,7 @@ def _known_name(book: Book, network_id: str, address: str) -> tuple[str, frozens
 
 
 def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
-    """Yield a call to each service that has ready tasks behind an address of its own."""
+    """Yield a check for each service that has a VIP and ready tasks."""
     for network_id, end in ends.items():
         if end.address in traffic.limited_addresses:
             continue
@@ -158,7 +165,7 @@ def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
 
 
 def _port_of(service: ServiceEndpoints) -> int:
-    """Return where tasks listen behind a service's address, as far as anybody said; 0: nowhere."""
+    """Return a TCP port to check at a service's VIP, preferably a declared one; 0 if none."""
     if service.balancer.ports:
         own = (one for one in service.balancer.ports if one.targets)
         return next((one.port for one in own if protocol_word(one.protocol) == TCP), 0)
@@ -167,7 +174,7 @@ def _port_of(service: ServiceEndpoints) -> int:
 
 
 def _published(traffic: Traffic) -> Iterator[Trial]:
-    """Yield a call to each port of TCP that the node answers on for ready tasks."""
+    """Yield a check for each published TCP port that has ready tasks."""
     for listener, endpoints in sorted(traffic.published.items()):
         tasks = {one.task_id for one in endpoints}
         is_everywhere = listener.protocol == TCP and not listener.address

@@ -1,8 +1,7 @@
-"""IPv6 beside IPv4: who has an address in a network's IPv4 subnet has, in its IPv6 subnet, the
-one that is as far from the beginning.
+"""Dual-stack addressing: an IPv6 address has the same offset in its subnet as the IPv4 one.
 
-So nothing more is handed out, told to nodes or kept: 10.20.0.7 of 10.20.0.0/24 is fd00:5::7 of
-fd00:5::/64, be it a task's, a service's own or the gateway's.
+IPv6 addresses therefore need not be allocated, distributed or stored. 10.20.0.7 in 10.20.0.0/24
+maps to fd00:5::7 in fd00:5::/64, whether it belongs to a task, a VIP or the gateway.
 """
 
 from __future__ import annotations
@@ -19,22 +18,22 @@ from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
 BITS_MIN: Final = 32
-"""Of a subnet that is asked for."""
+"""Minimum prefix length of a requested IPv6 subnet."""
 IPV6_BITS: Final = 128
 MTU_MIN_BYTES: Final = 1280
 """Source: RFC 8200, 5."""
 
 
 def has_ipv6(spec: NetworkSpec) -> bool:
-    """Say whether containers of a network get IPv6 addresses, too."""
+    """Return whether the containers on a network also get IPv6 addresses."""
     return spec.ipv6 or bool(spec.ipv6_subnet)
 
 
 def ipv6_subnet_of(network: Network) -> str:
-    """Return the IPv6 subnet that a network is to have; "" for none.
+    """Return the IPv6 subnet for a network, or "" if it has no IPv6.
 
-    Without one that it asks for it is a unique local one, whose global id comes from the
-    network's own, which nobody else has. Source: RFC 4193, 3.2.2.
+    Unless the spec requests one, it is a unique local subnet whose global ID is derived from the
+    network's unique id. Source: RFC 4193, 3.2.2.
     """
     if not has_ipv6(network.spec):
         return ""
@@ -45,17 +44,17 @@ def ipv6_subnet_of(network: Network) -> str:
 
 
 def twin_in(address: str, subnet: str, ipv6_subnet: str) -> str:
-    """Return the IPv6 address of who has `address` in `subnet`."""
+    """Return the IPv6 address that corresponds to `address` in `subnet`."""
     distance = int(IPv4Address(address)) - int(IPv4Network(subnet).network_address)
     return str(IPv6Network(ipv6_subnet).network_address + distance)
 
 
 @dataclass(frozen=True)
 class DualStack:
-    """The networks of a node that have both."""
+    """Maps addresses between the IPv4 and IPv6 subnets of a node's dual-stack networks."""
 
     subnets: tuple[tuple[str, str], ...] = ()
-    """IPv4 and IPv6, CIDR."""
+    """Pairs of IPv4 and IPv6 subnets, in CIDR notation."""
 
     @classmethod
     def of(cls, networks: Iterable[Network]) -> DualStack:
@@ -67,7 +66,7 @@ class DualStack:
         return tuple((IPv4Network(one), IPv6Network(other)) for one, other in self.subnets)
 
     def ipv6(self, address: str) -> str:
-        """Return the IPv6 address of who has an IPv4 one; "" when they have none."""
+        """Return the IPv6 address that corresponds to an IPv4 address, or "" if none."""
         known = IPv4Address(address)
         for subnet, other in self._spans:
             if known in subnet:
@@ -75,7 +74,7 @@ class DualStack:
         return ""
 
     def ipv4(self, address: str) -> str:
-        """Return the IPv4 address of who has an IPv6 one; "" when nobody here has it."""
+        """Return the IPv4 address that corresponds to an IPv6 address, or "" if none."""
         known = IPv6Address(address)
         for subnet, other in self._spans:
             distance = int(known) - int(other.network_address)
@@ -84,7 +83,7 @@ class DualStack:
         return ""
 
     def subnets_of(self, subnet: str) -> list[str]:
-        """Return the IPv6 subnets, CIDR, of who has addresses in an IPv4 one."""
+        """Return the IPv6 CIDRs that correspond to the addresses in an IPv4 subnet."""
         asked = IPv4Network(subnet)
         if not asked.prefixlen:
             return ["::/0"]
@@ -98,7 +97,7 @@ class DualStack:
         return found
 
     def guarded(self, guard: Guard) -> Guard:
-        """Return a network policy's guard with the IPv6 addresses of everybody in it, too."""
+        """Return a compiled network policy with the corresponding IPv6 addresses added."""
         if not self.subnets:
             return guard
         both = Guard()

@@ -1,7 +1,4 @@
-"""What managers tell nodes of a service: its ports, its networks, and where its ready tasks are.
-
-What a node was told of a service, with another view of who is there.
-"""
+"""Builds the service endpoints that managers send to nodes: ports, networks and ready tasks."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ def replaced(
     frontends: Iterable[Frontend] | None = None,
     networks: Iterable[ServiceNetwork] | None = None,
 ) -> ServiceEndpoints:
-    """Return a copy with these in place of its own."""
+    """Return a copy of the endpoints with the given fields replaced."""
     copy = ServiceEndpoints()
     copy.CopyFrom(told)
     copy.ClearField("members")
@@ -48,11 +45,11 @@ def service_endpoints(
     find_network: Callable[[str], Network | None] = lambda _reference: None,
     stack: str = "",
 ) -> ServiceEndpoints:
-    """Return what a node needs to know of `service` to answer for it, or to reach it.
+    """Return what a node needs in order to serve or reach `service`.
 
-    `find_network` takes what a spec calls a network; `stack` is the name of the service's. A task
-    counts while it is ready and is wanted to run; so it leaves the routes in the same
-    commit that asks it to stop.
+    `find_network` resolves a network reference in a spec, and `stack` is the name of the service's
+    stack. A task is included while it is ready and desired to run, so it leaves the routes in the
+    same commit that requests its shutdown.
     """
     live = within_reach(filter(counts_for_service, tasks), nodes)
     frontends = [
@@ -78,7 +75,7 @@ def service_endpoints(
 
 
 def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
-    """Yield where tasks are reached on networks, of those that are."""
+    """Yield the network addresses of each task that has any."""
     for task in live:
         if task.addresses:
             yield ServiceMember(
@@ -87,7 +84,7 @@ def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
 
 
 def is_told_everywhere(service: Service) -> bool:
-    """Say whether every node answers for the service, or may have a route to it."""
+    """Return whether every node serves a port of the service or may have a route to it."""
     return any(_is_reached_everywhere(port) for port in service.ports)
 
 
@@ -99,7 +96,7 @@ def _is_reached_everywhere(port: PortConfig) -> bool:
 def _networks(
     service: Service, live: Iterable[Task], find_network: Callable[[str], Network | None]
 ) -> Iterator[ServiceNetwork]:
-    """Yield the networks of the spec, then those that only tasks from before an update are on."""
+    """Yield the spec's networks, then those used only by tasks from before an update."""
     virtual = {one.network_id: one.address for one in service.virtual_addresses}
     seen: set[str] = set()
     for attachment in service.spec.task.networks:
@@ -118,7 +115,7 @@ def _networks(
 def backends_of(
     task: Task, protocol: Protocol.ValueType, target: int, nodes: Mapping[str, Node]
 ) -> Iterator[Backend]:
-    """Yield where one port of a task answers on its node, if it does."""
+    """Yield the node address and port to which a task's target port is bound, if any."""
     for binding in task.status.ports:
         if (binding.protocol, binding.target) == (protocol, target):
             yield Backend(

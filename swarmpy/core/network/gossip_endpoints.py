@@ -1,7 +1,7 @@
-"""What nodes heard of each other corrects what managers said last of where tasks answer.
+"""Corrects the endpoints last received from the managers with endpoints learned by gossip.
 
-Managers know what is wanted; neighbours know what is there. While managers answer, both say the
-same soon. While none does, only neighbours tell that a task has ended, or that a node is gone.
+Managers know the desired state, and peers know the actual state. While a manager is reachable, the
+two converge quickly. Otherwise, only gossip reports that a task has exited or that a node is down.
 """
 
 from __future__ import annotations
@@ -18,28 +18,27 @@ from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 from swarmpy.pb.types_pb2 import PortConfig
 
 MESH = "mesh"
-"""The network of endpoints that answer on their node's own address."""
+"""Network id of the endpoints that listen on their node's own address."""
 
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """What one node heard from its neighbours, and of whom it ever did."""
+    """The endpoints that a node has learned by gossip, and the tasks that it has ever seen."""
 
     endpoints: Mapping[str, Collection[GossipEndpoint]] = field(default_factory=dict)
-    """Task id -> where it answers, on its node and on networks; of nodes that are alive, and
-    tasks that are ready."""
+    """Task id -> its endpoints on its node and on networks. Only ready tasks on live nodes."""
     hosts: Mapping[str, str] = field(default_factory=dict)
-    """Node id -> the address that its tasks' ports answer on."""
+    """Node id -> the address to which its task ports are bound."""
     away: Collection[str] = frozenset()
     """Nodes that are dead or have left."""
     ever: Collection[str] = frozenset()
-    """Tasks that an endpoint was heard of at any time."""
+    """Tasks for which an endpoint was gossiped at any time."""
     listed: Collection[str] = frozenset()
-    """Tasks that managers have told of at any time: what they leave out now stays out."""
+    """Tasks that the managers listed at any time. Once they omit one, gossip cannot add it."""
 
 
 def endpoint_of(task: Task) -> GossipEndpoint | None:
-    """Return where a node's own task answers on its node; None when it does not."""
+    """Return the gossip endpoint for a local task's node ports, or None if it serves none."""
     if not counts_for_service(task) or not task.status.ports:
         return None
     return GossipEndpoint(
@@ -52,14 +51,14 @@ def endpoint_of(task: Task) -> GossipEndpoint | None:
 
 
 def itself(node_id: str, address: str) -> GossipEndpoint:
-    """Return how a node tells that it takes what clients send with their own addresses."""
+    """Return the endpoint with which a node announces that it can preserve client addresses."""
     return GossipEndpoint(network_id=MESH, task_id=node_id, vxlan_address=address)
 
 
 def corrected(balancers: Iterable[ServiceEndpoints], heard: Heard) -> list[ServiceEndpoints]:
-    """Return the balancers without what is gone, and with what managers have not told of yet.
+    """Remove dead endpoints, and add those that the managers have not reported yet.
 
-    Nothing is left without anybody because of what was heard: then managers are believed.
+    Gossip never removes all endpoints of a service. In that case the managers' list is kept.
     """
     if not heard.endpoints and not heard.away and not heard.ever:
         return list(balancers)
@@ -91,7 +90,7 @@ def _corrected(
 
 
 def _is_right(balancer: ServiceEndpoints, heard: Heard) -> bool:
-    """Say whether everybody is there whom managers tell of."""
+    """Return whether every endpoint that the managers reported is still alive."""
     return all(
         _is_there(backend, heard)
         for frontend in balancer.frontends
@@ -100,13 +99,13 @@ def _is_right(balancer: ServiceEndpoints, heard: Heard) -> bool:
 
 
 def tasks_of(balancer: ServiceEndpoints) -> set[str]:
-    """Return the ids of the tasks that a balancer speaks of."""
+    """Return the ids of the tasks in a service's endpoints."""
     behind_ports = {one.task_id for frontend in balancer.frontends for one in frontend.backends}
     return behind_ports | {member.task_id for member in balancer.members}
 
 
 def _stays(member: ServiceMember, balancer: ServiceEndpoints, heard: Heard) -> bool:
-    """Neighbours speak of ready tasks only."""
+    """Return whether a member is kept. Gossip covers ready tasks only."""
     if balancer.balancer.unready:
         return member.node_id not in heard.away
     return _is_there(member, heard)

@@ -1,4 +1,7 @@
-"""What nodes have ways to without the swarm: a network that overlaps with it hides it from them."""
+"""Detects overlaps between swarm networks and the subnets that hosts already have routes to.
+
+An overlapping network makes such a subnet unreachable from the node.
+"""
 
 from __future__ import annotations
 
@@ -8,20 +11,20 @@ from swarmpy.core.allocator.subnets import overlap
 from swarmpy.core.model.events import node_name
 from swarmpy.pb.objects_pb2 import Network, Node
 
-ANOTHER_SUBNET = "remove the network, and let it get another subnet"
-"""What helps when a network has what a node has for itself."""
+ANOTHER_SUBNET = "remove the network and create it again with a different subnet"
+"""The remedy for a network that overlaps a host subnet."""
 
 
 def held_by(nodes: Iterable[Node]) -> set[str]:
-    """Return the IPv4 subnets, CIDR, that no network may get from a pool."""
+    """Return the hosts' IPv4 subnets (CIDR), which must not be allocated to networks."""
     ways = (way.subnet for node in nodes for way in node.description.subnets)
     return {subnet for subnet in ways if ":" not in subnet}
 
 
 def hidden_by(subnet: str, nodes: Iterable[Node]) -> list[str]:
-    """Return what a subnet would hide, in words: "node h1 has 10.0.0.0/24 at eth0"."""
+    """Describe each host subnet that overlaps `subnet`: "node h1 has 10.0.0.0/24 on eth0"."""
     return [
-        f"node {node_name(node, node.id)} has {way.subnet} at {way.interface}"
+        f"node {node_name(node, node.id)} has {way.subnet} on {way.interface}"
         for node in nodes
         for way in node.description.subnets
         if overlap(way.subnet, subnet)
@@ -29,7 +32,7 @@ def hidden_by(subnet: str, nodes: Iterable[Node]) -> list[str]:
 
 
 def clashes(networks: Iterable[Network], nodes: Iterable[Node]) -> list[str]:
-    """Return a sentence for each way of a node that one of these networks hides."""
+    """Return a message for each overlap between these networks and a host subnet."""
     nodes = list(nodes)
     return [
         f"network {network.spec.name} has {subnet}, but {hidden}"

@@ -1,4 +1,4 @@
-"""Where a pod's ports answer: on its node, each at a number of the node's."""
+"""Looks up the node port to which a pod's port is bound."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 
 
 def node_port(task: Task, target: int) -> int:
-    """Return where a port of a task answers on its node. Raises NotFound."""
+    """Return the node port bound to a task's TCP target port. Raises NotFound."""
     for port in task.status.ports:
         if (port.target, port.protocol) == (target, PROTOCOL_TCP) and port.host_port:
             return port.host_port
     there = ", ".join(str(port.target) for port in task.status.ports) or "none"
     raise NotFound(
-        f"the pod declares no port {target}; it declares {there}",
+        f"the pod does not declare port {target} (declared ports: {there})",
         remedy="add it to the container's ports",
     )

@@ -1,13 +1,10 @@
-"""What an overlay is: one network on many nodes, and what one node must know of the others.
+"""Overlay networks as one node sees them, and attachments for standalone containers.
 
-Nothing is learnt and nothing is flooded. Every node is told where each address of a network is,
-and answers for all of them itself. So all nodes can have the same gateway address: nobody ever
-asks another node for it.
+There is no MAC learning and no flooding. Every node knows the location of each address in a network
+and answers ARP requests locally. All nodes can therefore use the same gateway address.
 
-A place on a network for containers that are no tasks.
-
-It is a task that does nothing; they share its network namespace. So they have its address, its
-names and its policies, and no node needs to know of them.
+An attachment connects containers that are not tasks. It is a pause task whose network namespace
+they share. They get its address, DNS names and network policies, and no node has to track them.
 """
 
 from __future__ import annotations
@@ -24,11 +21,14 @@ from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
 
 
 def attachment(name: str, network: NetworkSpec, node_id: str) -> ServiceSpec:
-    """Return the service that holds one on a node. Raises WrongState: the network allows none."""
+    """Return the service spec for an attachment on a node.
+
+    Raises WrongState if the network is not attachable.
+    """
     if not network.attachable:
         raise WrongState(
-            f"network {network.name} is for tasks alone",
-            remedy="make it with --attachable, or say attachable: true in its file",
+            f"network {network.name} is not attachable",
+            remedy="create it with --attachable, or set attachable: true in its stack file",
         )
     spec = ServiceSpec(name=name)
     spec.replicated.replicas = 1
@@ -39,7 +39,7 @@ def attachment(name: str, network: NetworkSpec, node_id: str) -> ServiceSpec:
 
 
 def is_the_same(spec: ServiceSpec, wanted: ServiceSpec) -> bool:
-    """Say whether a service that is there holds the place that is wanted."""
+    """Return whether an existing service is the desired attachment."""
     task = spec.task
     is_there = (task.networks, task.placement) == (wanted.task.networks, wanted.task.placement)
     return is_there and task.containers[0].image == PAUSE_IMAGE
@@ -47,56 +47,56 @@ def is_the_same(spec: ServiceSpec, wanted: ServiceSpec) -> bool:
 
 OVERLAY = "overlay"
 MTU_OPTION = "com.docker.network.driver.mtu"
-"""What Docker calls the size of a network's packets."""
+"""Docker's driver option for a network's MTU."""
 DRIVERS = ("", OVERLAY, "bridge", "host")
-"""Empty is an overlay on every node that can make one, and the node's own bridge elsewhere."""
+"""Empty means an overlay on nodes that support one, and a local bridge on the others."""
 
 
 @dataclass(frozen=True, slots=True)
 class OverlayNetwork:
-    """One overlay as one node is to have it."""
+    """The desired state of one overlay network on one node."""
 
     network_id: str
     vxlan_id: int
     gateway: str
-    """Of this node's end, in CIDR form: 10.48.0.254/24."""
+    """This node's gateway address in CIDR notation: 10.48.0.254/24."""
     mtu_bytes: int = 0
-    """Of the containers' ends; 0: what the way between nodes allows."""
+    """MTU of the containers' interfaces. 0 derives it from the underlay MTU."""
     peers: Mapping[str, str] = field(default_factory=dict)
-    """Address of a task of another node -> that node's data address."""
+    """Remote task address -> the data address of its node."""
     is_encrypted: bool = False
     ipv6_subnet: str = ""
-    """CIDR, of who has IPv6 addresses, too."""
+    """The IPv6 subnet (CIDR) of a dual-stack network."""
     is_internal: bool = False
-    """Nothing leads out of it or into it."""
+    """No traffic is routed into or out of the network."""
     keys: Mapping[str, bytes] = field(default_factory=dict)
-    """Data address of another node -> its public key. What goes to a node without one is lost."""
+    """Peer data address -> its public key. Traffic to a node without a key is dropped."""
     preshared: Mapping[bytes, bytes] = field(default_factory=dict, repr=False)
-    """Public key -> what goes into handshakes with it. Who is left out keeps the one it has."""
+    """Public key -> preshared key for that peer. An omitted peer keeps its current key."""
 
 
 def is_overlay(spec: NetworkSpec) -> bool:
-    """Say whether a network is one overlay over all nodes, where they can make it."""
+    """Return whether a network is an overlay on the nodes that support overlays."""
     return spec.driver in {"", OVERLAY}
 
 
 def must_be_overlay(spec: NetworkSpec) -> bool:
-    """Say whether a node that can make no overlays must refuse it."""
+    """Return whether a node without overlay support must reject the network."""
     return spec.driver == OVERLAY
 
 
 def is_encrypted(spec: NetworkSpec) -> bool:
-    """Say whether frames of an overlay are to be read by its nodes alone."""
+    """Return whether an overlay's traffic between nodes is encrypted."""
     return is_overlay(spec) and (spec.encrypted or not spec.HasField("encrypted"))
 
 
 def gateway_of(subnet: str) -> str:
-    """Return the address that is the way out of a network, on every node the same."""
+    """Return a network's gateway address, which is the same on every node."""
     return str(IPv4Network(subnet).broadcast_address - 1)
 
 
 def mac_of(address: str) -> str:
-    """Return the MAC address of the container with this IPv4 address: every node can tell."""
+    """Return a container's MAC address, which every node can derive from its IPv4 address."""
     return "02:42:" + bytes(map(int, address.split("."))).hex(":")
 
 
@@ -106,9 +106,9 @@ def overlay_of(
     keys: Mapping[str, bytes],
     preshared: Mapping[bytes, bytes],
 ) -> OverlayNetwork | None:
-    """Return what a node makes of a network; None when it is no overlay, or not allocated.
+    """Return the desired state of a network, or None if it is not an allocated overlay.
 
-    `keys` and `preshared` are those of all nodes that are known.
+    `keys` and `preshared` cover all known nodes.
     """
     if not is_overlay(network.spec) or not network.vxlan_id or not network.subnet:
         return None
@@ -129,13 +129,13 @@ def overlay_of(
 
 
 def peer_of(address: str, one: GossipEndpoint, subnet: IPv4Network, node_id: str) -> str | None:
-    """Return the data address of the other node that has an address of a network, if any has."""
+    """Return the data address of the remote node that has an address in the subnet, if any."""
     is_peer = one.owner_id != node_id and one.vxlan_address and _is_within(address, subnet)
     return one.vxlan_address if is_peer else None
 
 
 def held_in(network: Network, hosts: Iterable[str]) -> str:
-    """Return the first host whose address is one of a network's; "" when none is."""
+    """Return the first host address that lies in the network's subnet, or "" if none."""
     if not network.subnet:
         return ""
     subnet = IPv4Network(network.subnet)

@@ -1,12 +1,10 @@
-"""Turns a network policy into addresses: who it is about, and what may come and go.
+"""Compiles a network policy to addresses: the tasks it applies to, and the traffic it allows.
 
-Nodes are told guards, and know nothing of labels. A task is guarded from the moment that it has
-addresses, so before it starts.
+Nodes receive compiled policies (`Guard`) and know nothing about labels. A policy applies to a task
+as soon as the task has addresses, which is before it starts.
 
-The tasks that network policies may be about, in groups that no policy can tell apart.
-
-There are as many groups as services, more or less: so a policy is held against few of them,
-however many tasks there are.
+Tasks are indexed in groups that no policy can distinguish. There is roughly one group per service,
+so the number of selector matches does not depend on the number of tasks.
 """
 
 from __future__ import annotations
@@ -25,19 +23,19 @@ from swarmpy.pb.specs_pb2 import PolicyPeer, PolicyPort, PolicyRule
 from swarmpy.pb.types_pb2 import Protocol
 
 STACK_NAME = "kubernetes.io/metadata.name"
-"""Every stack has this label, as every namespace has."""
+"""The label that every stack has, like every Kubernetes namespace."""
 
 Key: TypeAlias = tuple[str, frozenset[tuple[str, str]]]
-"""Stack and labels."""
+"""Stack id and task labels."""
 
 
 class Member(NamedTuple):
-    """What policies need to know of one task."""
+    """The fields of a task that network policies use."""
 
     addresses: tuple[str, ...]
     """On all networks."""
     ports: tuple[tuple[str, Protocol.ValueType, int], ...]
-    """Name, protocol and number of those that have a name."""
+    """Name, protocol and number of each named port."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -45,11 +43,11 @@ class Group:
     """Tasks of one stack that have the same labels."""
 
     stack_id: str
-    """"" is that of all tasks without any."""
+    """Empty for tasks that belong to no stack."""
     stack_labels: Mapping[str, str]
     labels: Mapping[str, str]
     networks: set[str] = field(default_factory=set)
-    """Ids of those that its tasks are on, or were."""
+    """Ids of the networks that its tasks are or were attached to."""
     members: dict[str, Member] = field(default_factory=dict)
     """By task id."""
 
@@ -58,7 +56,7 @@ class Group:
 
 
 class Groups:
-    """Every task that `is_guardable`, in its group. Iterates over groups."""
+    """An index of all tasks that network policies can apply to. Iterates over groups."""
 
     def __init__(self) -> None:
         self._groups: dict[Key, Group] = {}
@@ -68,7 +66,7 @@ class Groups:
         return iter(self._groups.values())
 
     def join(self, task: Task, stack: Stack | None) -> Group:
-        """Take a task in; return its group."""
+        """Add a task and return its group."""
         stack_id, labels = "" if stack is None else stack.id, labels_of(task.spec)
         key = stack_id, frozenset(labels.items())
         if key not in self._groups:
@@ -83,7 +81,7 @@ class Groups:
         return group
 
     def leave(self, task_id: str) -> Group | None:
-        """Forget a task; return the group that it was in, if any."""
+        """Remove a task and return the group it was in, if any."""
         key = self._of_task.pop(task_id, None)
         if key is None:
             return None
@@ -95,12 +93,12 @@ class Groups:
 
 
 def is_guardable(task: Task) -> bool:
-    """Say whether a policy may be about a task: it has addresses, and somebody may be there."""
+    """Return whether a policy can apply to a task: it has addresses and is live."""
     return bool(task.addresses) and is_live(task)
 
 
 def stack_labels(stack: Stack | None) -> Mapping[str, str]:
-    """Return what a stack is selected by."""
+    """Return the labels by which a stack is selected."""
     return {} if stack is None else {STACK_NAME: stack.name, **stack.labels}
 
 
@@ -109,12 +107,12 @@ PORT_MAX = 65535
 
 
 def is_about(policy: NetworkPolicy, group: Group) -> bool:
-    """Say whether a policy guards these tasks."""
+    """Return whether a policy applies to the tasks in a group."""
     return group.stack_id == policy.stack_id and selects(policy.spec.tasks, group.labels)
 
 
 def looks_at(policy: NetworkPolicy, group: Group) -> bool:
-    """Say whether the guard of a policy may be another one when tasks join or leave a group."""
+    """Return whether the compiled policy can change when tasks join or leave a group."""
     spec = policy.spec
     return (
         is_about(policy, group)
@@ -124,7 +122,7 @@ def looks_at(policy: NetworkPolicy, group: Group) -> bool:
 
 
 def guard_of(policy: NetworkPolicy, groups: Groups) -> Guard:
-    """Return what a policy means now."""
+    """Compile a policy against the current tasks."""
     spec = policy.spec
     own = [group for group in groups if is_about(policy, group)]
 
@@ -150,7 +148,7 @@ def guard_of(policy: NetworkPolicy, groups: Groups) -> Guard:
 
 
 def limited(policies: Iterable[NetworkPolicy], services: Iterable[Service]) -> Iterator[str]:
-    """Yield the ids of services whose tasks do not take what anybody sends."""
+    """Yield the ids of services whose ingress is restricted by a policy."""
     shut = [policy for policy in policies if policy.spec.limits_ingress]
     for service in services if shut else ():
         group = Group(service.stack_id, {}, labels_of(service.spec.task))
@@ -159,7 +157,7 @@ def limited(policies: Iterable[NetworkPolicy], services: Iterable[Service]) -> I
 
 
 def _is_peer(rule: PolicyRule, stack_id: str, group: Group) -> bool:
-    """Say whether a rule names these tasks: of the policy's own stack, unless it names others."""
+    """Return whether a rule selects a group as a peer. By default only in the policy's stack."""
     return any(
         (
             selects(peer.stacks, group.stack_labels)
@@ -173,7 +171,7 @@ def _is_peer(rule: PolicyRule, stack_id: str, group: Group) -> bool:
 
 
 def _asks_everybody(rule: PolicyRule) -> bool:
-    """Say whether a rule to whomever it be needs to know what number each calls a port."""
+    """Return whether a rule has named ports but no peers, and so depends on every task's ports."""
     return not rule.peers and any(port.name for port in rule.ports)
 
 
@@ -189,7 +187,10 @@ def _subnets(peers: Iterable[PolicyPeer], groups: Iterable[Group]) -> list[str]:
 
 
 def _blocks(addresses: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
-    """Yield subnets that have exactly these addresses: few, as tasks get neighbouring ones."""
+    """Yield subnets that cover exactly these addresses.
+
+    There are few, because tasks get consecutive addresses.
+    """
     numbers = sorted({int(ipaddress.IPv4Address(address)) for address in addresses})
     for _, run in itertools.groupby(enumerate(numbers), lambda one: one[1] - one[0]):
         whole = [number for _, number in run]

@@ -1,6 +1,6 @@
-"""Which ports of which nodes one node must reach for the swarm to work, beside gossip's.
+"""Port diagnostics: the ports that a node must reach, and published ports that failed to open.
 
-Which of a service's published ports do not answer, where, and why.
+The gossip port is not covered here.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
 
 def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
-    """Return a sentence for each port of `service` that a node which is up cannot open."""
+    """Return a message for each published port of `service` that a ready node cannot open."""
     published = {(port.protocol, port.published) for port in service.ports}
     return [
-        f"port {port_name(closed.protocol, closed.port)} does not answer on "
+        f"port {port_name(closed.protocol, closed.port)} is not open on "
         f"{node_name(node, node.id)}: {closed.reason}"
         for node in nodes
         if node.status.state == NODE_STATE_READY
@@ -27,23 +27,25 @@ def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
 
 
 API = "api"
-"""Of managers: agents and clients call it."""
+"""The managers' API port, used by agents and clients."""
 CLUSTER = "cluster"
-"""Of managers: they agree over it, and nodes join and renew certificates there."""
+"""The managers' port for Raft, joining and certificate renewal."""
 
 TUNNEL = "tunnel"
-"""Of all nodes: what encrypted networks carry goes over it. UDP, and tried by the tunnel itself."""
+"""The UDP port on all nodes that carries encrypted networks. Probed through the tunnel itself."""
 
 CLIENTS = "clients"
-"""Of all nodes: what clients of published ports send to tasks there goes over it. Likewise."""
+"""The UDP port on all nodes that carries published port traffic to remote tasks. Also probed
+through its tunnel.
+"""
 
 NO_ANSWER = "no answer"
 REFUSED = "nobody listens there"
-"""What is said of a port that cannot be connected to."""
+"""Probe errors. They are sent between nodes and compared as text, so they must not change."""
 
 
 def targets_of(node: Node, nodes: Iterable[Node]) -> Iterator[ProbeTarget]:
-    """Yield the ports of all managers but itself: of the two kinds a worker needs one."""
+    """Yield the ports to probe on all other managers. A worker needs only the API port."""
     for other in nodes:
         if other.id == node.id or not other.HasField("manager"):
             continue
@@ -53,7 +55,7 @@ def targets_of(node: Node, nodes: Iterable[Node]) -> Iterator[ProbeTarget]:
 
 
 def tried(purpose: str, address: str, took_s: float | None) -> PortProbe:
-    """Return how long a node took to answer by a tunnel; None: it did not."""
+    """Return the result of a tunnel probe. `elapsed_s` is None if the node did not respond."""
     if took_s is None:
         return PortProbe(address=address, purpose=purpose, error=NO_ANSWER)
     return PortProbe(address=address, purpose=purpose, stream_s=took_s)

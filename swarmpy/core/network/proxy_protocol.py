@@ -1,4 +1,4 @@
-"""PROXY protocol: who asks, told ahead of everything else on a connection.
+"""Encodes and parses PROXY protocol headers, which pass the client's address to a backend.
 
 Source: https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt
 """
@@ -19,14 +19,14 @@ _PROXY: Final = 1
 _TCP4: Final = 0x11
 _TCP6: Final = 0x21
 _TEXT_MAX_BYTES: Final = 107
-"""Of version 1, with its line break."""
+"""Maximum length of a version 1 header, including its line break."""
 _REST_MAX_BYTES: Final = 4096
 
 
 def told(client: str, client_port: int, port: int) -> bytes:
-    """Return the header of version 2 for a client that reached a port of this node.
+    """Return a version 2 header for a client that connected to a port of this node.
 
-    Which address of the node it was is not told: nobody needs it, and it is none of a task's.
+    The destination address is left unspecified: it is the node's, which is of no use to a task.
     """
     address = ip_address(client)
     family, nowhere = (_TCP4, bytes(4)) if address.version == 4 else (_TCP6, bytes(16))
@@ -35,35 +35,35 @@ def told(client: str, client_port: int, port: int) -> bytes:
 
 
 def heard(data: bytes) -> tuple[str, int, int] | None:
-    """Return the client's address and port, and where the header ends; None: more must come.
+    """Return the client's address and port and the header's length, or None if incomplete.
 
-    The address is empty when the proxy speaks for itself. Raises Malformed.
+    The address is empty for a connection made by the proxy itself. Raises Malformed.
     """
     if data[: len(SIGNATURE)] == SIGNATURE[: len(data)]:
         return _version_2(data) if len(data) >= _HEAD.size else None
     if data[:6] != b"PROXY "[: len(data)]:
-        raise Malformed("no PROXY header")
+        raise Malformed("missing PROXY header")
     end = data.find(b"\r\n")
     if end < 0:
         if len(data) >= _TEXT_MAX_BYTES:
-            raise Malformed("the PROXY header does not end")
+            raise Malformed("the PROXY header is too long")
         return None
     words = data[:end].decode("latin-1").split(" ")
     if words[1] == "UNKNOWN":
         return "", 0, end + 2
     try:
         _, _, client, _, port, _ = words
-        _PORTS.pack(int(port), 0)  # raises for a number that is no port
+        _PORTS.pack(int(port), 0)  # raises if the port is out of range
         return str(ip_address(client.partition("%")[0])), int(port), end + 2
     except (ValueError, struct.error):
-        raise Malformed("the PROXY header names no address") from None
+        raise Malformed("invalid address in the PROXY header") from None
 
 
 def _version_2(data: bytes) -> tuple[str, int, int] | None:
     _, command, family, size = _HEAD.unpack_from(data)
     end = _HEAD.size + size
     if command & 0xF0 != _VERSION_2 or size > _REST_MAX_BYTES:
-        raise Malformed("no PROXY header that can be read")
+        raise Malformed("unsupported PROXY header version or length")
     if len(data) < end:
         return None
     rest = data[_HEAD.size : end]

@@ -1,15 +1,15 @@
-"""Tells whether a numbered packet came before, also when packets overtake each other."""
+"""Sliding anti-replay window: detects duplicate packets while tolerating reordering."""
 
 from __future__ import annotations
 
 from typing import Final
 
 WIDTH: Final = 1024
-"""Packets that came so much later than the newest are refused unseen. Raised: memory only."""
+"""Packets this far behind the newest are rejected. A wider window only costs memory."""
 
 
 class ReplayWindow:
-    """One sender's numbers: the newest, and which of the `WIDTH` before it have come."""
+    """One sender's highest sequence number, and which of the previous `WIDTH` have been seen."""
 
     __slots__ = ("_newest", "_seen")
 
@@ -18,7 +18,7 @@ class ReplayWindow:
         self._seen = 0
 
     def admit(self, number: int) -> bool:
-        """Return whether the number is new, and remember it."""
+        """Return whether the sequence number is new, and record it."""
         ahead = number - self._newest
         if ahead > 0:
             kept = (self._seen << ahead) & _MASK if ahead < WIDTH else 0

@@ -1,4 +1,4 @@
-"""Which ports and addresses a node answers on, and which running tasks stand behind each."""
+"""Builds a node's routing table: its published ports and VIPs, and the endpoints of each."""
 
 from __future__ import annotations
 
@@ -16,41 +16,41 @@ from swarmpy.pb.types_pb2 import Protocol
 
 @dataclass(frozen=True, slots=True, order=True)
 class Listener:
-    """A port that the node answers on."""
+    """A port on which the node listens."""
 
     protocol: str
-    """Of `protocol.PROTOCOLS`."""
+    """A key of `PROTOCOLS`."""
     port: int
     address: str = ""
-    """The one that it answers at; empty: every one of the node."""
+    """The address to listen on. Empty means all addresses of the node."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Endpoint:
-    """Where one healthy task answers."""
+    """The address and port of one healthy task."""
 
     host: str
     port: int
     task_id: str
     is_here: bool = False
-    """On this very node."""
+    """The task runs on this node."""
     address: str = ""
-    """The task's own, if this node reaches it there: then it answers on `target`."""
+    """The task's own address, if this node can reach it directly. It listens on `target` there."""
     target: int = 0
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Virtual:
-    """An address that the containers of a network reach a service by."""
+    """A VIP: the address at which the containers on a network reach a service."""
 
     address: str
     subnet: str
-    """The network's, CIDR: nobody else reaches it."""
+    """The network's subnet (CIDR). Only clients in it can reach the VIP."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class VirtualPort:
-    """One port of a virtual address that leads to ports of its own choice."""
+    """One port of a VIP that maps each port to its own target ports."""
 
     address: str
     listener: Listener
@@ -58,55 +58,57 @@ class VirtualPort:
 
 @dataclass(frozen=True, slots=True)
 class RoutingTable:
-    """What a data plane makes true. Where nobody stands connections are refused; who stands
-    somewhere n times gets n times as many as who stands there once.
+    """The desired state of a data plane.
+
+    Connections to a port without endpoints are refused. An endpoint that is listed n times has
+    weight n.
     """
 
     endpoints: Mapping[Listener, tuple[Endpoint, ...]] = field(default_factory=dict)
     virtual: Mapping[Virtual, tuple[str, ...]] = field(default_factory=dict)
-    """Every port of the address leads to the same port of one of these, in order."""
+    """VIP -> sorted task addresses. Every port of the VIP maps to the same port of a task."""
     own: frozenset[str] = frozenset()
-    """Those of them that are this node's own tasks'."""
+    """Those task addresses that belong to this node's tasks."""
     ports: Mapping[VirtualPort, tuple[tuple[str, int], ...]] = field(default_factory=dict)
-    """Each leads to one of these addresses and ports, in order. `virtual` has its address, too."""
+    """VIP port -> sorted target addresses and ports. The VIP is also a key of `virtual`."""
     by_client: frozenset[Listener] = frozenset()
-    """Those where a client's address decides which endpoint it meets."""
+    """Listeners with session affinity: the client's address selects the endpoint."""
     proxy_protocol: frozenset[Listener] = frozenset()
-    """Those whose endpoints are told first who asks."""
+    """Listeners whose endpoints receive a PROXY protocol header."""
     snat: frozenset[Listener] = frozenset()
-    """Those whose endpoints see this node in place of the client."""
+    """Listeners whose endpoints see this node's address instead of the client's."""
     guards: tuple[Guard, ...] = ()
-    """Who of the containers may talk to whom."""
+    """Compiled network policies."""
     nodes: frozenset[str] = frozenset()
-    """Addresses of those that take what clients send with the clients' own addresses."""
+    """Addresses of the nodes that accept tunnelled traffic with client addresses preserved."""
 
 
 @dataclass(frozen=True, slots=True)
 class Here:
-    """The node whose table is wanted."""
+    """The node for which a routing table is built."""
 
     node_id: str = ""
     networks: Mapping[str, Network] = field(default_factory=dict)
-    """Those that its tasks are on, by id."""
+    """The networks that its tasks are attached to, by id."""
     makes_overlays: bool = True
-    """Without, every network of it is a bridge of its own."""
+    """If False, each of its networks is a local bridge."""
 
 
 NOWHERE = Here()
 
 
 class RoutingTables:
-    """One table after the other of one node; what has not changed is the same in both."""
+    """Builds a node's successive routing tables. Unchanged entries are shared between them."""
 
     def __init__(self) -> None:
         self._each = Derived[str, ServiceEndpoints, RoutingTable](_part)
         self._parts: Mapping[str, RoutingTable] = {}
         self._table = RoutingTable()
         self._has_rivals = False
-        """Two balancers want the same port or address."""
+        """Two services claim the same port or address."""
 
     def next(self, balancers: Mapping[str, ServiceEndpoints], here: Here) -> RoutingTable:
-        """Return what `routing_table` does of balancers by id."""
+        """Return the same result as `routing_table`, for service endpoints keyed by id."""
         old, new, table = self._parts, self._each.of(balancers, here), self._table
         changed = changed_keys(old, new)
         if self._has_rivals or any(_shape(old.get(key)) != _shape(new.get(key)) for key in changed):
@@ -125,12 +127,12 @@ class RoutingTables:
 
 
 def routing_table(balancers: Iterable[ServiceEndpoints], here: Here = NOWHERE) -> RoutingTable:
-    """Return the table of one node. Of two balancers with one port the smaller id keeps it."""
+    """Return a node's routing table. If two services claim a port, the smaller id wins."""
     return RoutingTables().next({one.id: one for one in balancers}, here)
 
 
 def _shape(part: RoutingTable | None) -> object:
-    """Return all of a table but who stands behind its ports and addresses."""
+    """Return everything in a table except the endpoints of its ports and VIPs."""
     if part is None:
         return None
     rest = replace(part, endpoints={}, virtual={}, ports={})
@@ -164,7 +166,7 @@ def _joined(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
 
 
 def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
-    """Return the table of a node that knows of one balancer alone."""
+    """Return the routing table for a single service."""
     frontends = {
         _listener(one.port.protocol, one.port.published, one.port.address): one
         for one in reversed(balancer.frontends)
@@ -226,7 +228,7 @@ def _own(balancer: ServiceEndpoints, here: Here) -> Iterator[str]:
 def _ports(
     balancer: ServiceEndpoints, virtual: Virtual, members: Iterable[tuple[str, str]]
 ) -> Iterator[tuple[VirtualPort, tuple[tuple[str, int], ...]]]:
-    """Yield the ports of a load balancer's address that lead to anybody."""
+    """Yield the ports of a load balancer's VIP that have endpoints."""
     for port in balancer.balancer.ports:
         leads = [(at, port.targets[id_]) for at, id_ in members if id_ in port.targets]
         if leads:
@@ -238,10 +240,9 @@ def _ports(
 def _virtual(
     balancer: ServiceEndpoints, here: Here
 ) -> Iterator[tuple[Virtual, list[tuple[str, str]]]]:
-    """Yield the addresses of a service on the networks that this node is on, and behind each
-    the addresses and ids of its tasks, in order.
+    """Yield a service's VIPs on this node's networks, each with its sorted (address, task id).
 
-    A network that is a bridge of each node's own ends there: so do its addresses.
+    A bridge network is local to each node, so its VIPs include only local tasks.
     """
     for one in balancer.networks:
         network = here.networks.get(one.network_id)

@@ -1,7 +1,7 @@
-"""Lets a client's address decide which task it meets, the same on every node.
+"""Session affinity by rendezvous hashing: a client address maps to the same task on every node.
 
-Each slot of a table goes to the task that wins it in a draw of its own. So when a task leaves, only
-its clients move, and when one comes, only as many as it gets.
+Each slot of a table goes to the task with the highest hash for that slot. When a task leaves, only
+its clients move. When one is added, only the clients that it takes over move.
 Source: Thaler, Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
 """
 
@@ -14,24 +14,27 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 SLOTS: Final = 251
-"""More share clients more evenly, and cost the kernel memory: among ten tasks, within a fifth."""
+"""More slots balance better but use more kernel memory. With ten tasks, shares are within 20%."""
 
 
 class ByClient(tuple[T, ...]):
-    """A slot for each group of clients, and what these meet."""
+    """The target of each hash slot of client addresses."""
 
     __slots__ = ()
 
 
 def by_client(targets: Collection[T], name: Callable[[T], object] = str) -> ByClient[T]:
-    """Return the table for these, whatever their order; empty for none. `name` tells them apart."""
+    """Return the affinity table for `targets`, regardless of their order; empty if none.
+
+    `name` identifies a target.
+    """
     if not targets:
         return ByClient()
     return ByClient(drawn(str(slot), targets, name) for slot in range(SLOTS))
 
 
 def drawn(client: str, targets: Collection[T], name: Callable[[T], object] = str) -> T:
-    """Return the one of `targets` that is for a client."""
+    """Return the target with the highest hash for a client."""
     return max(
         targets,
         key=lambda target: blake2b(f"{client} {name(target)}".encode(), digest_size=8).digest(),

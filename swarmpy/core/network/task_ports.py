@@ -1,4 +1,4 @@
-"""Which node ports lead to tasks, who may connect to them, and through which tunnel.
+"""Computes which node ports map to tasks, which hosts may connect to them, and by which tunnel.
 
 A task's target ports are bound to ephemeral ports of its node's address. Only other nodes use
 them, for the ingress and the routing mesh. Nodes send that traffic through a tunnel, and close
@@ -39,7 +39,7 @@ class NodePort(NamedTuple):
 
 
 class LocalPort(NamedTuple):
-    """A port of this node that leads to one of its tasks."""
+    """A port of this node that is bound to one of its tasks."""
 
     protocol: str
     port: int

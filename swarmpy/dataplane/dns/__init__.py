@@ -1,4 +1,4 @@
-"""Answers the containers of a node what names mean, and asks others the rest."""
+"""The node's DNS server: answers cluster names and forwards other queries upstream."""
 
 from swarmpy.dataplane.dns.server import DnsServer
 

@@ -1,6 +1,6 @@
-"""What others answered, for as long as they said that it holds.
+"""Caches upstream DNS responses until their TTL expires.
 
-Source: RFC 2308 (names that do not exist), RFC 8767, 4 (a bound for any).
+Source: RFC 2308 (negative caching), RFC 8767, 4 (maximum TTL).
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from swarmpy.interfaces import Clock
 
 ENTRIES_MAX: Final = 2048
 RECORDS_MAX: Final = 64
-"""Of an answer that is kept."""
+"""Responses with more answer records are not cached."""
 TTL_MAX_S: Final = 3600
 NOTHING_MAX_S: Final = 300
-"""How long it is kept that there is no such name, or no such record."""
+"""Maximum TTL of a negative response (NXDOMAIN or NODATA)."""
 
 Key: TypeAlias = tuple[str, int, bool]
 
@@ -34,7 +34,7 @@ class _Entry:
 
 
 class Cache:
-    """The answer that was longest of no use goes first."""
+    """An LRU cache of DNS responses."""
 
     def __init__(self, clock: Clock, entries_max: int = ENTRIES_MAX) -> None:
         self._clock = clock
@@ -45,7 +45,7 @@ class Cache:
         return len(self._entries)
 
     def find(self, key: Key) -> dns.message.Message | None:
-        """Return what was answered, with what is left of its time; None when that is over."""
+        """Return a cached response with its remaining TTL, or None if it is missing or expired."""
         entry = self._entries.get(key)
         if entry is None:
             return None
@@ -57,7 +57,7 @@ class Cache:
         return _older(entry.message, age_s)
 
     def keep(self, key: Key, message: dns.message.Message) -> None:
-        """Keep an answer, unless it is an error, holds only now, or is very long."""
+        """Cache a response, unless it is an error, has a TTL of 0, or is very large."""
         ttl_s = _ttl_s(message)
         if not ttl_s or sum(map(len, message.answer)) > RECORDS_MAX:
             return

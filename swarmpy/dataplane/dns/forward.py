@@ -1,6 +1,7 @@
-"""Asks the node's own name servers what the swarm does not know.
+"""Forwards queries for names outside the cluster to the host's resolvers.
 
-One question is asked once, however many wait for it; no more than so many at a time.
+Identical concurrent queries share one upstream request, and the number of requests in flight is
+limited.
 """
 
 from __future__ import annotations
@@ -26,14 +27,14 @@ from swarmpy.interfaces import Clock
 log = structlog.get_logger()
 
 SERVER_TIMEOUT_S: Final = 1.5
-"""For one server. Two that are silent must not outlast the asker: engines wait 4 s."""
+"""Per resolver. Two timeouts must not exceed the client's own, which is 4 s for engines."""
 AT_ONCE_MAX: Final = 512
 DNS_PORT: Final = 53
 _TRY_THE_NEXT: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
 
 
 class Forwarder:
-    """Belongs to one event loop."""
+    """Must be used from a single event loop."""
 
     def __init__(
         self,
@@ -45,7 +46,7 @@ class Forwarder:
         port: int = DNS_PORT,
         timeout_s: float = SERVER_TIMEOUT_S,
     ) -> None:
-        """`ourselves` are addresses that must not be asked; `rng` must be hard to guess."""
+        """`own_addresses` are never used as resolvers. `rng` must be unpredictable."""
         self._resolvers = resolvers
         self._cache = Cache(clock)
         self._rng = rng
@@ -55,15 +56,15 @@ class Forwarder:
         self._waiting: dict[Key, asyncio.Future[dns.message.Message | None]] = {}
 
     def known(self, question: Question) -> dns.message.Message | None:
-        """Return what others said lately, without asking."""
+        """Return the cached response, if any."""
         return self._cache.find(_key(question))
 
     def has_room(self, question: Question) -> bool:
-        """Say whether one more question may be asked now."""
+        """Return whether the query can be forwarded without exceeding the concurrency limit."""
         return len(self._waiting) < AT_ONCE_MAX or _key(question) in self._waiting
 
     async def ask(self, question: Question) -> dns.message.Message | None:
-        """Return what others say; None when none of them answers."""
+        """Return the upstream response, or None if no resolver responds."""
         key = _key(question)
         waiting = self._waiting.get(key)
         if waiting is not None:
@@ -97,7 +98,7 @@ class Forwarder:
         return found
 
     def _query(self, question: Question) -> dns.message.QueryMessage:
-        """Return the question in our own words: nothing else of the asker's leaves the node."""
+        """Build a new query, so that nothing else from the client's message leaves the node."""
         asked = question.message.question[0]
         query = dns.message.make_query(
             asked.name,
@@ -112,7 +113,7 @@ class Forwarder:
 
     async def _ask_one(self, query: dns.message.Message, server: str) -> dns.message.Message:
         found = await self._by_datagram(query, server)
-        if found.rcode() == dns.rcode.FORMERR:  # one that has never heard of EDNS
+        if found.rcode() == dns.rcode.FORMERR:  # the resolver does not support EDNS
             query.use_edns(-1)
             found = await self._by_datagram(query, server)
         if found.flags & dns.flags.TC:
@@ -120,12 +121,12 @@ class Forwarder:
         return found
 
     async def _by_datagram(self, query: dns.message.Message, server: str) -> dns.message.Message:
-        """Return the answer; one that is not to this question is as if it had not come."""
+        """Return the response over UDP, ignoring datagrams that do not match the query."""
         loop = asyncio.get_running_loop()
         family = socket.AF_INET6 if ":" in server else socket.AF_INET
         with socket.socket(family, socket.SOCK_DGRAM) as sock:
             sock.setblocking(False)
-            sock.connect((server, self._port))  # then a port that nobody listens on is told of
+            sock.connect((server, self._port))  # a connected socket reports a closed port
             await loop.sock_sendall(sock, query.to_wire())
             while True:
                 data = await loop.sock_recv(sock, 65535)

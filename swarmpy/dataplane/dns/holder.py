@@ -1,4 +1,4 @@
-"""Asks whose name server holds an address: nodes that share an engine share its networks."""
+"""Identifies the DNS server on an address. Nodes that share an engine share its networks."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TIMEOUT_S: Final = 1.0
 
 
 async def holder(address: str, port: int) -> str | None:
-    """Return which swarm's server answers there; None when nobody does, or another program."""
+    """Return the swarm of the server at an address, or None if it is not a SwarmPy server."""
     query = dns.message.make_query(WHO, dns.rdatatype.TXT, dns.rdataclass.CH)
     try:
         said = await dns.asyncquery.udp(query, address, TIMEOUT_S, port)

@@ -1,4 +1,4 @@
-"""Port 53 of one address: datagrams and connections."""
+"""Serves DNS over UDP and TCP on one address."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from swarmpy.task_group import TaskGroup
 
 CONNECTIONS_MAX: Final = 64
 SILENCE_MAX_S: Final = 10.0
-"""How long a connection may wait for its next question."""
+"""Idle timeout of a TCP connection."""
 
 Address: TypeAlias = tuple[str, int]
 
 
 class Answering(Protocol):
-    """Whoever knows the answers."""
+    """Handles the queries that a listener receives."""
 
     def datagram(self, data: bytes, source: str, reply: Callable[[bytes], None]) -> None:
-        """Call `reply` now or later, once or never."""
+        """Handle a UDP query. Call `reply` at most once, now or later."""
 
     async def stream(self, data: bytes, source: str) -> bytes | None:
-        """Return the answer; None ends the connection."""
+        """Handle a TCP query. Return the response, or None to close the connection."""
 
 
 class Listener:
-    """Open from `opened` until `close`."""
+    """The UDP and TCP sockets of one address. Created by `open`."""
 
     def __init__(self, transport: asyncio.DatagramTransport, stream: socket.socket) -> None:
         self._transport = transport
@@ -36,7 +36,7 @@ class Listener:
 
     @staticmethod
     async def opened(address: Address, answering: Answering, group: TaskGroup) -> Listener:
-        """Return a listener whose work belongs to `group`. Raises OSError."""
+        """Return a listener whose tasks run in `group`. Raises OSError."""
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         loop = asyncio.get_running_loop()
         datagrams, stream = _bound(family, address)
@@ -48,7 +48,7 @@ class Listener:
         return listener
 
     def close(self) -> None:
-        """Answer no more, not even those who wait."""
+        """Stop serving. Pending queries get no response."""
         self._transport.abort()
         if self._accepting is not None:
             self._accepting.cancel()
@@ -87,7 +87,7 @@ def _bound(family: socket.AddressFamily, address: Address) -> tuple[socket.socke
 
 
 async def _accept(stream: socket.socket, answering: Answering) -> None:
-    """Serve connections; one beyond the limit waits for another to end."""
+    """Accept connections. At the limit, wait for one to close."""
     loop = asyncio.get_running_loop()
     room = asyncio.Semaphore(CONNECTIONS_MAX)
     with stream:
@@ -96,7 +96,7 @@ async def _accept(stream: socket.socket, answering: Answering) -> None:
                 await room.acquire()
                 try:
                     sock, address = await loop.sock_accept(stream)
-                except OSError:  # too many files, or the caller is gone again
+                except OSError:  # out of file descriptors, or the client has disconnected
                     room.release()
                     await asyncio.sleep(0.1)
                     continue
@@ -105,7 +105,7 @@ async def _accept(stream: socket.socket, answering: Answering) -> None:
 
 
 async def _converse(sock: socket.socket, source: str, answering: Answering) -> None:
-    """Answer one question after the other, each with its length before it."""
+    """Answer length-prefixed queries, one at a time."""
     loop = asyncio.get_running_loop()
     with sock:
         try:
@@ -123,7 +123,7 @@ async def _converse(sock: socket.socket, source: str, answering: Answering) -> N
 
 
 async def _exactly(sock: socket.socket, length: int) -> bytes:
-    """Return so many bytes. Raises EOFError or OSError."""
+    """Read exactly `length` bytes. Raises EOFError or OSError."""
     loop = asyncio.get_running_loop()
     data = b""
     while len(data) < length:

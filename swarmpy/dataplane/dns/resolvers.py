@@ -1,4 +1,4 @@
-"""Which name servers the node itself asks, those that answer before those that did not.
+"""Lists the host's upstream resolvers, with those that recently failed last.
 
 Source: resolv.conf(5).
 """
@@ -14,13 +14,13 @@ from swarmpy.interfaces import Clock
 
 RESOLV_CONF: Final = Path("/etc/resolv.conf")
 SERVERS_MAX: Final = 3
-"""As the C library has it."""
+"""The same limit as in the C library."""
 AVOIDED_S: Final = 30.0
-"""How long a server that did not answer is asked last."""
+"""How long a resolver that did not respond is tried last."""
 
 
 class Resolvers:
-    """Follows the file as it changes."""
+    """The resolvers in resolv.conf, which is read again when it changes."""
 
     def __init__(self, clock: Clock, path: Path = RESOLV_CONF) -> None:
         self._clock = clock
@@ -30,14 +30,14 @@ class Resolvers:
         self._failed_s: dict[str, float] = {}
 
     def in_order(self, but: Collection[str] = ()) -> list[str]:
-        """Return the servers to ask one after the other, without those that are ourselves."""
+        """Return the resolvers in the order to try them, except those in `exclude`."""
         self._read_again()
         now_s = self._clock.monotonic()
         servers = [server for server in self._servers if server not in but]
         return sorted(servers, key=lambda server: now_s < self._failed_s.get(server, 0.0))
 
     def failed(self, server: str) -> None:
-        """Ask this one last for a while."""
+        """Try this resolver last for `PENALTY_S`."""
         self._failed_s[server] = self._clock.monotonic() + AVOIDED_S
 
     def answered(self, server: str) -> None:
@@ -58,7 +58,7 @@ class Resolvers:
 
 
 def servers_in(text: str) -> Iterator[str]:
-    """Yield the addresses of the name servers that a resolv.conf names."""
+    """Yield the nameserver addresses in the text of a resolv.conf."""
     for line in text.splitlines():
         words = line.split()
         if len(words) < 2 or words[0] != "nameserver":

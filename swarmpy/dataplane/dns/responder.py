@@ -1,4 +1,4 @@
-"""Decides what to say to one question: an answer of the swarm, a refusal, or to ask others."""
+"""Decides whether to answer a DNS query from the zone, refuse it, or forward it upstream."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from swarmpy.dataplane.dns.wire import (
 )
 
 WHO = "swarmpy"
-"""Asked in class CH, it says which swarm's server this is."""
+"""A TXT query for this name in class CH returns the swarm that the server belongs to."""
 
 
 class Responder:
-    """Knows what the node was told last."""
+    """Answers queries from the most recent zone."""
 
     def __init__(self, swarm: str) -> None:
-        """`swarm` tells this swarm from others that use the same engine."""
+        """`swarm` distinguishes this swarm from others that use the same engine."""
         self.book: Book | None = None
-        """None: the node was not told yet. Another one may be put here from any thread."""
+        """None until the node has received its services. Any thread may replace it."""
         self._swarm = swarm
 
     def respond(
         self, data: bytes, network_id: str, source: str, *, is_datagram: bool = True
     ) -> bytes | Question | None:
-        """Return what to send back: nothing, an answer, or a question that others must answer."""
+        """Return the response, a `Question` to forward upstream, or None to drop the query."""
         question = read(data)
         if not isinstance(question, Question):
             return question
@@ -42,7 +42,7 @@ class Responder:
         if question.is_about_us:
             return self._who(question, max_bytes)
         book = self.book
-        if book is None:  # others would say that there are no such names
+        if book is None:  # upstream would return NXDOMAIN for service names
             return question if "." in question.name else refusal(question, dns.rcode.SERVFAIL)
         asker = book.asker(network_id, source)
         if asker is None:
@@ -59,5 +59,5 @@ class Responder:
 def _written(question: Question, said: Answer, max_bytes: int) -> bytes | Question:
     try:
         return instead(question, said.instead) if said.instead else write(question, said, max_bytes)
-    except dns.exception.DNSException:  # a service may be called as nothing can be here: "a..b"
+    except dns.exception.DNSException:  # a service name may be invalid in DNS, such as "a..b"
         return refusal(question, dns.rcode.SERVFAIL)

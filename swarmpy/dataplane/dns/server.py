@@ -1,4 +1,4 @@
-"""The node's name server: one listener for each network, on its gateway."""
+"""The node's DNS server, with one listener on the gateway address of each network."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-ENDED: Final = "the name server has ended"
+ENDED: Final = "the DNS server has stopped"
 
 
 class DnsServer:
-    """Belongs to the event loop that `run` runs on; others may only `install`."""
+    """Runs on one event loop. Other threads may only call `install` and the `serves` methods."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class DnsServer:
         port: int = DNS_PORT,
         upstream_port: int = DNS_PORT,
     ) -> None:
-        """`swarm` tells it from the servers of other swarms; `rng` must be hard to guess."""
+        """`swarm` distinguishes it from other swarms' servers. `rng` must be unpredictable."""
         self._swarm = swarm
         self._port = port
         self._responder = Responder(swarm)
@@ -58,7 +58,7 @@ class DnsServer:
         self._group: TaskGroup | None = None
 
     async def run(self) -> None:
-        """Answer on what `serve` opens, until cancelled."""
+        """Serve the networks added by `serve`, until cancelled."""
         async with TaskGroup() as group:
             self._group = group
             try:
@@ -68,12 +68,14 @@ class DnsServer:
                 await self.keep(())
 
     def install(self, book: Book) -> None:
-        """Answer from this from now on."""
+        """Replace the zone from which queries are answered."""
         self._responder.book = book
 
     async def serve(self, network_id: str, address: str) -> str:
-        """Answer on a network's gateway. Return "" once this server does, or another node's of the
-        same swarm; else why it cannot, in words.
+        """Listen on a network's gateway address.
+
+        Return "" if this server or another node of the same swarm listens there, and an error
+        message otherwise.
         """
         if self.serves(network_id, address):
             return ""
@@ -87,22 +89,22 @@ class DnsServer:
             if error.errno == errno.EADDRINUSE and await holder(address, self._port) == self._swarm:
                 return ""
             return _why_not(address, self._port, error)
-        log.info("names_served", network=network_id, address=address)
+        log.info("dns_listening", network=network_id, address=address)
         self._desks[network_id] = desk
         return ""
 
     async def keep(self, network_ids: Collection[str]) -> None:
-        """Answer on no other networks any more."""
+        """Stop listening on all networks except these."""
         for network_id in self._desks.keys() - set(network_ids):
             self._forget(network_id)
 
     def serves(self, network_id: str, address: str) -> bool:
-        """Say whether this very server answers there. From any thread."""
+        """Return whether this server listens on the address. Thread-safe."""
         desk = self._desks.get(network_id)
         return desk is not None and desk.address == address
 
     def serves_only(self, network_ids: Collection[str]) -> bool:
-        """Say whether it answers on no other network. From any thread."""
+        """Return whether it listens on no networks other than these. Thread-safe."""
         return all(network_id in network_ids for network_id in tuple(self._desks))
 
     def _forget(self, network_id: str) -> None:
@@ -111,7 +113,7 @@ class DnsServer:
 
 
 class _Desk:
-    """Where the containers of one network ask."""
+    """Handles the queries of the containers on one network."""
 
     def __init__(
         self,
@@ -129,7 +131,7 @@ class _Desk:
         self._listener: Listener | None = None
 
     async def open(self, port: int) -> None:
-        """Begin. Raises OSError."""
+        """Start listening. Raises OSError."""
         self._listener = await Listener.opened((self.address, port), self, self._group)
 
     def close(self) -> None:
@@ -167,18 +169,18 @@ class _Desk:
             try:
                 return passed_on(question, found, max_bytes)
             except (dns.exception.DNSException, ValueError) as error:
-                log.warning("answer_not_passed_on", name=question.name, error=repr(error))
+                log.warning("dns_response_not_relayed", name=question.name, error=repr(error))
         return refusal(question, dns.rcode.SERVFAIL)
 
 
 def _why_not(address: str, port: int, error: OSError) -> str:
-    """Return one line for people."""
+    """Return a one-line error message for a port that could not be opened."""
     match error.errno:
         case errno.EADDRINUSE:
-            return f"port {port} of {address} is in use by {port_holder(port, UDP)}"
+            return f"port {port} on {address} is in use by {port_holder(port, UDP)}"
         case errno.EACCES | errno.EPERM:
-            return f"port {port} of {address} needs root, or the capability CAP_NET_BIND_SERVICE"
+            return f"port {port} on {address} requires root or the CAP_NET_BIND_SERVICE capability"
         case errno.EADDRNOTAVAIL:
-            return f"{address} is no address of this machine"
+            return f"{address} is not an address of this host"
         case _:
-            return f"port {port} of {address} cannot be opened: {error.strerror}"
+            return f"port {port} on {address} cannot be opened: {error.strerror}"

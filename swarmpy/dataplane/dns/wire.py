@@ -1,6 +1,6 @@
-"""Reads questions and writes answers, as bytes. Nothing that comes in can raise here.
+"""Parses DNS queries and encodes responses. Malformed input never raises.
 
-Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 8482 (questions for any kind).
+Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 8482 (ANY queries).
 """
 
 from __future__ import annotations
@@ -24,9 +24,11 @@ import dns.rrset
 from swarmpy.core.dns.records import TTL_S, AddressRecord, Answer, PointerRecord, Record
 
 SIZE_PLAIN_BYTES: Final = 512
-"""What every asker takes in a datagram."""
+"""The UDP payload size that every client accepts."""
 SIZE_MAX_BYTES: Final = 1232
-"""The largest datagram sent, whatever the asker says: larger ones come in fragments, or do not."""
+"""The largest UDP response, whatever the client advertises. Larger ones may be fragmented
+or lost.
+"""
 SIZE_TCP_BYTES: Final = 65535
 
 _HEADER_BYTES: Final = 12
@@ -38,31 +40,31 @@ _NOT_ASKED: Final = frozenset({dns.rdatatype.AXFR, dns.rdatatype.IXFR})
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """One question, as it was asked."""
+    """A parsed query."""
 
     name: str
-    """Without its last dot."""
+    """Without the trailing dot."""
     kind: str
     """"A", "AAAA", ..."""
     message: dns.message.Message
     behind: dns.message.Message | None = None
-    """What was asked, if the name asked for only stands for this one."""
+    """The client's original query, if `name` is the CNAME target of the name in it."""
 
     @property
     def is_about_us(self) -> bool:
-        """Say whether it asks for the server itself (class CH), and not for a name of the net."""
+        """Whether the query is about the server itself (class CH)."""
         return self.message.question[0].rdclass == dns.rdataclass.CH
 
     @property
     def size_bytes(self) -> int:
-        """How large a datagram the asker takes."""
+        """The largest UDP response that the client accepts."""
         if self.message.edns < 0:
             return SIZE_PLAIN_BYTES
         return max(SIZE_PLAIN_BYTES, min(self.message.payload, SIZE_MAX_BYTES))
 
 
 def read(data: bytes) -> Question | bytes | None:
-    """Return the question, or how to refuse it; None when it deserves no answer at all."""
+    """Return the parsed query, an error response, or None if the message must be dropped."""
     if len(data) < _HEADER_BYTES or data[2] & 0x80:
         return None
     try:
@@ -77,7 +79,7 @@ def read(data: bytes) -> Question | bytes | None:
 
 
 def instead(question: Question, name: str) -> Question:
-    """Return the question for another name, whose answer is also that to `question`."""
+    """Return the query for a CNAME target, whose response also answers `question`."""
     asked = question.message
     query = dns.message.make_query(
         name, asked.question[0].rdtype, use_edns=asked.edns >= 0, payload=asked.payload
@@ -86,7 +88,7 @@ def instead(question: Question, name: str) -> Question:
 
 
 def _refused(data: bytes, message: dns.message.Message) -> bytes | None:
-    """Return the refusal of what is no plain question."""
+    """Return an error response if the message is not a supported query."""
     if message.opcode() != dns.opcode.QUERY:
         return _only_a_header(data, dns.rcode.NOTIMP)
     if len(message.question) != 1:
@@ -101,9 +103,9 @@ def _refused(data: bytes, message: dns.message.Message) -> bytes | None:
 
 
 def write(question: Question, answer: Answer, max_bytes: int) -> bytes:
-    """Return the answer of the swarm, its records in any order: most clients take the first.
+    """Encode an authoritative answer. Records are shuffled, since most clients use the first.
 
-    What does not fit is left out, and marked so.
+    A response that does not fit is truncated and has TC set.
     """
     response = _response(question)
     response.flags |= dns.flags.AA
@@ -118,7 +120,7 @@ def write(question: Question, answer: Answer, max_bytes: int) -> bytes:
 
 
 def write_text(question: Question, text: str, max_bytes: int) -> bytes:
-    """Return an answer of class CH that is one text."""
+    """Encode a class CH response with a single TXT record."""
     response = _response(question)
     name = question.message.question[0].name
     quoted = dns.rdata.from_text(dns.rdataclass.CH, dns.rdatatype.TXT, f'"{text}"')
@@ -127,14 +129,14 @@ def write_text(question: Question, text: str, max_bytes: int) -> bytes:
 
 
 def refusal(question: Question, rcode: dns.rcode.Rcode) -> bytes:
-    """Return an answer that is only an error."""
+    """Encode an error response."""
     response = _response(question)
     response.set_rcode(rcode)
     return response.to_wire()
 
 
 def passed_on(question: Question, found: dns.message.Message, max_bytes: int) -> bytes:
-    """Return what others answered to the same question."""
+    """Encode an upstream response as the response to the client's query."""
     response = _response(question)
     response.set_rcode(found.rcode())
     if question.behind is not None:
@@ -148,8 +150,9 @@ def passed_on(question: Question, found: dns.message.Message, max_bytes: int) ->
 
 
 def fitting(response: dns.message.Message, max_bytes: int) -> bytes:
-    """Return the message with as much as fits. Who sees that it is cut asks again over TCP; many
-    do not, and take what is there.
+    """Encode as much of the response as fits.
+
+    A client should retry a truncated response over TCP, but many use the records they received.
     """
     while True:
         try:

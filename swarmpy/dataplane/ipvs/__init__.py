@@ -1,4 +1,4 @@
-"""Published ports by the kernel's own load balancer, where it has no nftables."""
+"""The IPVS data plane, for kernels without nftables."""
 
 from swarmpy.dataplane.ipvs.router import IpvsRouter
 

@@ -1,7 +1,7 @@
-"""Who may reach virtual addresses, in the language of iptables-restore. Pure.
+"""Generates the iptables-restore input that controls access to VIPs. Pure.
 
-IPVS looks only after the filter has let packets in, and lets those pass that it knows nothing of:
-they would reach the machine itself. So the filter names what there is.
+IPVS runs after the filter table, and passes packets that match none of its services on to the host
+itself. The filter therefore allows only the services that exist.
 
 Requests to IPVS services pass `INPUT` and never `FORWARD`, so the filter also sends those for
 published ports through the administrator's rules in `DOCKER-USER`.
@@ -18,16 +18,16 @@ from swarmpy.dataplane.nftables.wanted import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
 ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))
-"""Tables and chains that ours is entered from, ahead of all other rules."""
+"""The (table, chain) pairs that jump to `CHAIN` before any other rule."""
 
 
 def mark_of(address: str) -> int:
-    """Return the mark of packets to any port of a virtual address."""
+    """Return the firewall mark of packets to any port of a VIP."""
     return int(IPv4Address(address))
 
 
 def chains(rules: Rules, user_chain: str = "") -> str:
-    """Return what puts our chains in the place of those that are there, in one step each.
+    """Return the input that replaces SwarmPy's chains, atomically in each table.
 
     `user_chain` is the administrator's chain for published ports; empty if there is none.
     """
@@ -60,7 +60,7 @@ def _chain(rules: list[str]) -> Iterator[str]:
 
 
 def _let_in(rules: Rules, virtual: Virtual) -> Iterator[str]:
-    """Yield what lets in who is on the network and asks for what there is, and refuses others."""
+    """Yield rules that allow a VIP's existing ports from its own network and reject the rest."""
     to = f"-d {virtual.address}"
     if rules.virtual[virtual]:
         yield f"-s {virtual.subnet} {to} -j RETURN"

@@ -1,6 +1,6 @@
-"""Makes IPVS services true in this network namespace's kernel. Everything here blocks.
+"""Programs IPVS services in the current network namespace. All calls block.
 
-Ours are told from others' by a flag that their schedulers do not use.
+SwarmPy's services are identified by a flag that their schedulers do not use.
 """
 
 from __future__ import annotations
@@ -37,24 +37,24 @@ from swarmpy.errors import Unavailable
 OURS: Final = 0x20
 """IP_VS_SVC_F_SCHED3 of linux/ip_vs.h."""
 MASQUERADING: Final = 0
-"""IP_VS_CONN_F_MASQ: both ways pass this machine."""
+"""IP_VS_CONN_F_MASQ: both directions pass through this host."""
 BALANCED: Final = ("POSTROUTING", "-m", "ipvs", "--ipvs")
-"""What every packet on its way to a task is."""
+"""Matches every packet that IPVS sends to a task."""
 FIREWALL: Final = (
-    # So that answers come back by here, wherever the task is.
+    # Replies must return through this host, wherever the task runs.
     ("nat", *BALANCED, "-j", "MASQUERADE"),
-    # So that the machine forwards them: see `firewall`.
+    # The mark lets the packets pass the FORWARD chain: see `firewall`.
     ("mangle", *BALANCED, "-j", "CONNMARK", "--set-xmark", firewall.MARKED),
 )
 
 
 class IpvsKernel:
-    """What an earlier daemon wrote stays until the first services are written."""
+    """Services programmed by an earlier daemon remain until the first `write`."""
 
     keeps_clients = False
 
     def __init__(self, published_address: str = "", scheduler: str = IN_TURN) -> None:
-        """Raises Unavailable where the kernel has no IPVS."""
+        """Raises Unavailable if the kernel has no IPVS."""
         with _refusals():
             self._ipvs = IPVS()
         self._addresses_of = IPRoute()
@@ -73,7 +73,7 @@ class IpvsKernel:
         return self._true is not None
 
     def write(self, rules: Rules) -> None:
-        """Make these rules true, but for network policies. Raises Unavailable or OSError."""
+        """Apply the rules, except for network policies. Raises Unavailable or OSError."""
         before, self._true = self._true, None
         if before is None:
             _pass_firewall()
@@ -82,16 +82,14 @@ class IpvsKernel:
         self._true = rules
 
     def settle(self) -> None:
-        """Let clients that send datagrams to who has left find another one. Raises as `write`."""
+        """Delete the conntrack entries of flows to removed endpoints. Raises as `write`."""
         if self._true is None:
             return
         if not forget_strays(self._netfilter, self._true, self._moved, ANY_MARK):
             self._moved = Moved()
 
     def keep(self) -> bool:
-        """Put back what is missing, and forget whose last connection has ended. Raises as
-        `write`.
-        """
+        """Restore missing services and delete drained destinations. Raises as `write`."""
         if self._true is None:
             return False
         _pass_firewall()
@@ -99,7 +97,7 @@ class IpvsKernel:
         return self._become(self._true)
 
     def remove(self) -> None:
-        """Take all that is ours away. Raises as `write`."""
+        """Remove all of SwarmPy's services, routes and rules. Raises as `write`."""
         self._true = None
         for front in self._found():
             self._do(Step("del", front))
@@ -118,7 +116,7 @@ class IpvsKernel:
         self._netfilter.close()
 
     def _become(self, rules: Rules) -> bool:
-        """Return whether anything had to be added."""
+        """Apply the rules, and return whether anything had to be added."""
         firewall.restore(chains(rules, firewall.USER_CHAIN if firewall.has_user_chain() else ""))
         for table, chain in ENTRIES:
             firewall.add(table, chain, "-j", CHAIN, first=True)
@@ -132,7 +130,7 @@ class IpvsKernel:
         return any(step.verb == "add" for step in todo)
 
     def _addresses(self) -> set[str]:
-        """Return where published ports answer; calls to 127.0.0.1 are the mesh router's."""
+        """Return the addresses for published ports. The mesh router serves 127.0.0.1."""
         if self._published_address:
             return {self._published_address}
         with _refusals():
@@ -141,7 +139,7 @@ class IpvsKernel:
         return {one for one in addresses if not one.startswith("127.")}
 
     def _found(self) -> Services:
-        """Return those of ours that the kernel has."""
+        """Return SwarmPy's services in the kernel."""
         services: dict[Front, Service] = {}
         with _refusals():
             for message in self._ipvs.service("dump"):
@@ -174,14 +172,14 @@ class IpvsKernel:
 
 
 def check_ipvs() -> None:
-    """Try whether this kernel has IPVS, and knows its packets by rules of iptables.
+    """Check that the kernel supports IPVS and the iptables `ipvs` match.
 
     Raises:
         Unavailable: it does not.
     """
     with _refusals():
         IPVS().close()
-    trial = ("nat", *BALANCED, "-j", "RETURN")  # at the end of a chain: changes nothing
+    trial = ("nat", *BALANCED, "-j", "RETURN")  # RETURN at the end of a chain has no effect
     firewall.add(*trial)
     firewall.delete(*trial)
 
@@ -223,5 +221,7 @@ def _refusals() -> Iterator[None]:
         yield
     except NetlinkError as error:
         if error.code == errno.ENOENT:
-            raise Unavailable("this kernel has no IPVS", remedy="modprobe ip_vs") from error
-        raise Unavailable(f"the kernel refused an IPVS service: {error}") from error
+            raise Unavailable(
+                "this kernel does not support IPVS", remedy="modprobe ip_vs"
+            ) from error
+        raise Unavailable(f"the kernel rejected an IPVS service: {error}") from error

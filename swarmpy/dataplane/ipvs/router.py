@@ -1,4 +1,4 @@
-"""A data plane of IPVS services, with the mesh router behind it, as behind kernel rules."""
+"""The IPVS data plane. Like the nftables one, it has the mesh router as a fallback."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.interfaces import Clock
 
 
 class IpvsRouter(NftablesRouter):
-    """Differs in what it writes to. Network policies need kernel rules."""
+    """Programs IPVS instead of nftables. It does not enforce network policies."""
 
     keeps_policies = False
 
@@ -24,7 +24,7 @@ class IpvsRouter(NftablesRouter):
         on_close: Callable[[], None] = lambda: None,
         scheduler: str = IN_TURN,
     ) -> None:
-        """`scheduler` is the kernel's name of one: which task gets a connection."""
+        """`scheduler` is the kernel's name of an IPVS scheduler, such as "wrr"."""
         super().__init__(mesh, clock, published_address, on_close)
         self._scheduler = scheduler
 

@@ -1,10 +1,10 @@
-"""What IPVS is told, as values, and how to get there from what it has. Pure.
+"""Computes the desired IPVS services, and the steps to reach them from the current ones. Pure.
 
-A virtual address leads to its tasks on every port, which IPVS does for packets with a mark and for
-no others: the mark is the address itself (`chains.py`).
+A VIP forwards every port to its tasks, which IPVS supports only for firewall-mark services. The
+mark is the address itself (`chains.py`).
 
-A task that has left gets no new connections (weight 0) and is kept while it has old ones: IPVS
-drops the packets of whoever it has forgotten.
+A removed task gets weight 0 and is kept until its connections close, because IPVS drops the packets
+of a deleted destination.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ BY_CLIENT: Final = "mh"
 
 @dataclass(frozen=True, slots=True)
 class Front:
-    """One virtual service: a port of an address, or every port of a virtual one."""
+    """Identifies an IPVS virtual service: one port of an address, or every port of a VIP."""
 
     address: str
     listener: Listener | None = None
 
 
 Back: TypeAlias = tuple[str, int]
-"""Address and port of a task; port 0: the one that was asked for."""
+"""Address and port of a task. Port 0 keeps the port that the client requested."""
 
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """How one is spread, and over whom."""
+    """The scheduler and destinations of a virtual service."""
 
     scheduler: str
     weights: Mapping[Back, int]
-    """0: no new connections."""
+    """A destination with weight 0 gets no new connections."""
     open: Mapping[Back, int]
-    """Connections that each has; of what is wanted, nothing."""
+    """Active connections per destination. Empty in the desired state."""
 
 
 Services: TypeAlias = Mapping[Front, Service]
@@ -52,7 +52,7 @@ Services: TypeAlias = Mapping[Front, Service]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One request to the kernel; without `back`, about the service itself."""
+    """One request to the kernel. Without `destination`, it applies to the service itself."""
 
     verb: str
     """"add", "set" or "del"."""
@@ -63,9 +63,9 @@ class Step:
 
 
 def wanted(rules: Rules, addresses: Collection[str], scheduler: str = IN_TURN) -> Services:
-    """Return the services on a machine with these addresses.
+    """Return the desired services for a host with these addresses.
 
-    `scheduler` is for those that do not ask for a client to meet the same task each time.
+    `scheduler` is used for services without session affinity.
     """
 
     def service(backs: Iterable[Back]) -> Service:
@@ -88,7 +88,7 @@ def wanted(rules: Rules, addresses: Collection[str], scheduler: str = IN_TURN) -
 
 
 def steps(found: Services, new: Services) -> Iterator[Step]:
-    """Yield what leads from what the kernel has to what it shall have."""
+    """Yield the steps from the kernel's current services to the desired ones."""
     for front, service in new.items():
         yield from _joining(front, found.get(front), service)
     for front, service in found.items():

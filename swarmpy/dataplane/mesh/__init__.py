@@ -1,4 +1,4 @@
-"""The mesh router in Python: carries TCP and UDP where the kernel's own rules are not used."""
+"""The mesh router: a userspace TCP and UDP proxy for traffic that kernel rules do not carry."""
 
 from swarmpy.dataplane.mesh.router import MeshRouter
 

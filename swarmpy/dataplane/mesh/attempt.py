@@ -1,4 +1,4 @@
-"""Finds one client an endpoint that answers."""
+"""Connects an accepted client to an endpoint, retrying other endpoints on failure."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from swarmpy.dataplane.mesh.ports import close_with_reset
 from swarmpy.dataplane.mesh.reactor import FAILED, WRITABLE, Reactor
 
 TRIES: Final = 3
-"""Endpoints, one after the other, for one connection."""
+"""Maximum number of endpoints tried for one connection."""
 CONNECT_TIMEOUT_S: Final = 2.0
 
 _UNDER_WAY: Final = frozenset({0, errno.EINPROGRESS})
 
 Caller: TypeAlias = tuple[socket.socket, str, int, Place]
-"""A client that was accepted: its address, and at which port and where it asks."""
+"""An accepted client: its socket and address, the requested port, and the listener's factory."""
 Found: TypeAlias = tuple[socket.socket, Target]
-"""Connected to an endpoint, and which one that is."""
+"""A socket connected to an endpoint, and that endpoint."""
 
 
 class Attempt:
-    """One client's way to an endpoint. The client is not read before one has answered."""
+    """The connect phase of one client. Nothing is read from the client until it succeeds."""
 
     __slots__ = (
         "_address",
@@ -48,7 +48,10 @@ class Attempt:
         caller: Caller,
         on_end: Callable[[Attempt, Found | None], None],
     ) -> None:
-        """Take over a client; `on_end` gets it back, with whom it has found or closed."""
+        """Take ownership of a client.
+
+        `on_end` receives the upstream connection, or None after the client has been closed.
+        """
         self.client, self._address, self._port, self._place = caller
         self._reactor = reactor
         self._balancer = balancer
@@ -57,7 +60,7 @@ class Attempt:
         self._pending: Found | None = None
 
     def next(self) -> None:
-        """Connect to an endpoint that was not tried; give up after three, or when none is left."""
+        """Connect to an untried endpoint. Give up after `TRIES`, or when none is left."""
         now_s = self._began_s = self._reactor.now_s
         while len(self._tried) < TRIES:
             target = self._balancer.pick(now_s, self._tried, self._address)
@@ -70,7 +73,7 @@ class Attempt:
         self._give_up()
 
     def look(self) -> None:
-        """Ask another endpoint if this one has had its time."""
+        """Try another endpoint if the pending connect has timed out."""
         if self._reactor.now_s - self._began_s >= CONNECT_TIMEOUT_S:
             self._failed()
 
@@ -80,7 +83,7 @@ class Attempt:
         self._give_up()
 
     def _connect(self, target: Target) -> bool:
-        """Begin to connect; False when that fails at once."""
+        """Start connecting. Return False if that fails immediately."""
         try:
             server = self._place.socket_for(self._address, target.family, socket.SOCK_STREAM)
         except OSError:  # no file descriptor left
@@ -102,7 +105,7 @@ class Attempt:
             self._on_end(self, self._pending)
 
     def _introduced(self, server: socket.socket) -> bool:
-        """Tell the endpoint who asks, if it wants to know; return False when somebody has gone."""
+        """Send the PROXY header if it is enabled. Return False if either side has disconnected."""
         if self._balancer.tells_client:
             try:
                 server.send(told(self._address, self.client.getpeername()[1], self._port))

@@ -1,7 +1,7 @@
-"""Finds the network namespace of a container by its address, so that we can ask in its name.
+"""Finds a container's network namespace by its address, in order to connect from there.
 
-A node has no address of its own on an overlay: tasks of other nodes would answer to their own
-gateway. From the caller's namespace they are reached as the caller reaches them, and see who it is.
+A node has no unique address on an overlay: remote tasks would reply to their own gateway. From the
+client's namespace, tasks are reached by the client's own path and see its address.
 """
 
 from __future__ import annotations
@@ -19,8 +19,10 @@ from swarmpy.dataplane.nftables.netlink import ROUTE, Message, Netlink, attribut
 from swarmpy.dataplane.overlay.namespace import DIRECTORY, inside
 
 STRANGERS_MAX: Final = 16
-"""Addresses that are looked for in vain, until they are forgotten: a sender may make them up, and
-each look holds up traffic for some milliseconds."""
+"""Maximum number of failed lookups until `clear_misses` is called.
+
+A sender can spoof addresses, and each scan delays traffic by a few milliseconds.
+"""
 
 _ADDRESS: Final = struct.Struct("=B3xi")
 _LINK_BYTES, _NAMESPACE_BYTES = 16, 4
@@ -28,16 +30,19 @@ _IFA_LOCAL, _IFLA_MASTER, _IFLA_LINK_NETNSID, _NETNSA_NSID, _NETNSA_FD = 2, 10, 
 
 
 class Callers:
-    """Those on one bridge. None of them is held open: a namespace ends with its container."""
+    """The namespaces attached to one bridge. None is held open, so each ends with its container."""
 
     def __init__(self, bridge: int) -> None:
         self._bridge = struct.pack("=i", bridge)
         self._known: dict[str, tuple[Path, int]] = {}
-        """By address: a file that is the namespace, as long as it has this inode."""
+        """Address -> namespace file, which is valid as long as it has this inode."""
         self._strangers: set[str] = set()
 
     def namespace_of(self, address: str) -> Path | None:
-        """Return it; None of the machine itself, and of who is not found. Raises OSError."""
+        """Return the namespace of an address, or None for the host or an unknown address.
+
+        Raises OSError.
+        """
         may_look = address not in self._strangers and len(self._strangers) < STRANGERS_MAX
         if (found := self._remembered(address)) is None and may_look:
             self._known = dict(self._look())
@@ -46,7 +51,7 @@ class Callers:
         return found
 
     def forget_strangers(self) -> None:
-        """Look for them again when they come. Any thread may call this."""
+        """Allow new lookups for addresses that were not found. Thread-safe."""
         self._strangers = set()
 
     def _remembered(self, address: str) -> Path | None:
@@ -57,7 +62,7 @@ class Callers:
         return None
 
     def _look(self) -> Iterator[tuple[str, tuple[Path, int]]]:
-        """Anybody can make a namespace with any address: only who is on the bridge counts."""
+        """Scan the namespaces on the bridge. Others are ignored: they can claim any address."""
         with closing(Netlink(ROUTE)) as route:
             asked = Message(
                 RTM_GETLINK, 0, bytes(_LINK_BYTES) + attribute(_IFLA_MASTER, self._bridge)
@@ -65,13 +70,13 @@ class Callers:
             ports = [attributes(link[_LINK_BYTES:]) for link in route.listed(asked)]
             plugged = {port.get(_IFLA_LINK_NETNSID) for port in ports}
             for inode, path in _namespaces().items():
-                with suppress(OSError):  # it has just ended
+                with suppress(OSError):  # the namespace has just been deleted
                     if _id_of(route, path) in plugged:
                         yield from ((address, (path, inode)) for address in addresses_in(path))
 
 
 def addresses_in(namespace: Path | None) -> dict[str, int]:
-    """Return IPv4 address -> the number of the interface that has it. Raises OSError."""
+    """Return IPv4 address -> interface index. Raises OSError."""
     asked = Message(RTM_GETADDR, 0, _ADDRESS.pack(socket.AF_INET, 0))
     found: dict[str, int] = {}
     with inside(namespace), closing(Netlink(ROUTE)) as route:
@@ -82,7 +87,7 @@ def addresses_in(namespace: Path | None) -> dict[str, int]:
 
 
 def _namespaces() -> dict[int, Path]:
-    """Return those with a name or a process, by inode."""
+    """Return the namespaces that have a name or a process, by inode."""
     found: dict[int, Path] = {}
     for path in (*DIRECTORY.glob("*"), *(one / "ns/net" for one in Path("/proc").glob("[0-9]*"))):
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Every port of the mesh router. Lives in the reactor's thread."""
+"""Opens, updates and closes the mesh router's listeners. Runs in the reactor's thread."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from swarmpy.dataplane.sync import difference
 
 CARRIED: Final = frozenset({TCP, UDP})
 Unopened: TypeAlias = dict[tuple[str, int], str]
-"""(protocol, port) -> why it is not open."""
+"""(protocol, port) -> the reason why it could not be opened."""
 
 
 class Switchboard:
-    """Makes one routing table after the other true.
+    """Applies successive routing tables.
 
-    Called between the reactor's events, never during one: so it may close ports at once.
+    It is called between reactor events, never during one, so it can close ports immediately.
     """
 
     def __init__(
@@ -39,14 +39,13 @@ class Switchboard:
         self._traffic = Traffic(reactor)
         self._ports: dict[Listener, TcpListener | UdpListener] = {}
         self._true: Mapping[Listener, tuple[Endpoint, ...]] = {}
-        """What holds now: without ports that did not open, so that the next table is tried there
-        anew."""
+        """The applied state. Ports that failed to open are omitted, so they are retried."""
         self._table = RoutingTable()
 
     def install(self, table: RoutingTable) -> Unopened:
-        """Make a table true whose hosts are addresses.
+        """Apply a table whose hosts are IP addresses.
 
-        Returns: why, for each port that is not open now.
+        Returns: the error for each port that is not open.
         """
         before, self._table = self._table, table
         wanted = without(
@@ -59,8 +58,8 @@ class Switchboard:
         for listener, endpoints in steps.due.items():
             if listener.protocol not in CARRIED:
                 unopened[listener.protocol, listener.port] = (
-                    f"port {listener.port}/{listener.protocol} needs kernel rules, which this node "
-                    f"does without: swarmpy doctor says why"
+                    f"port {listener.port}/{listener.protocol} requires kernel rules, which this "
+                    "node does not use; run swarmpy doctor for the reason"
                 )
                 continue
             try:
@@ -78,23 +77,23 @@ class Switchboard:
         return unopened
 
     def owes_answers(self) -> bool:
-        """Say whether a client waits for somebody who gets no new ones."""
+        """Return whether a client is waiting for a response from a removed endpoint."""
         awaited = set(self._traffic.awaited())
         return bool(awaited and awaited.difference(*self._true.values()))
 
     def drain(self, when_idle: Callable[[], None]) -> None:
-        """Close every port; call `when_idle` once the last connection has ended."""
+        """Close every port, and call `when_idle` after the last connection has closed."""
         for listener in list(self._ports):
             self._close(listener)
         self._true = {}
         self._traffic.when_idle(when_idle)
 
     def abort(self) -> None:
-        """End what is still carried."""
+        """Reset all remaining connections."""
         self._traffic.abort()
 
     def _offer(self, listener: Listener, offered: tuple[Endpoint, ...]) -> None:
-        """Send new connections to exactly these; open the port if need be. Raises OSError."""
+        """Set a listener's endpoints, opening the port if necessary. Raises OSError."""
         port = self._ports.get(listener)
         if port is None:
             port = self._ports[listener] = self._open(listener)

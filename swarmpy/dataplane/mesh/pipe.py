@@ -1,4 +1,4 @@
-"""Moves what a fast stream says to another socket within the kernel. Source: splice(2)."""
+"""Zero-copy transfer between two sockets, for fast streams. Source: splice(2)."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ import socket
 from typing import Final
 
 PIPE_BYTES: Final = 512 * 1024
-"""Moved at once, and what a fast stream that stalls may hold in memory."""
+"""Maximum bytes per transfer, and so the most that a stalled stream holds in memory."""
 
 
 class Pipe:
-    """Empty between two calls, so that one serves all connections of a thread."""
+    """A pipe that is empty between calls, so all connections of a thread can share it."""
 
     def __init__(self) -> None:
         self._reader, self._writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-        with contextlib.suppress(PermissionError):  # then less goes at once
+        with contextlib.suppress(PermissionError):  # a smaller pipe still works
             fcntl.fcntl(self._writer, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
     def move(self, source: socket.socket, sink: socket.socket) -> bytes:
-        """Move some of what has come; return what of that `sink` did not take. Raises OSError."""
+        """Splice available bytes, and return those that `sink` did not accept. Raises OSError."""
         left = 0
         try:
             left = os.splice(source.fileno(), self._writer, PIPE_BYTES)

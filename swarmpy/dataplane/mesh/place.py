@@ -1,4 +1,4 @@
-"""Where the sockets of a port are made: that which is asked, and those that ask endpoints."""
+"""Creates a listener's sockets: the one that clients connect to, and those to endpoints."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.ports import open_port
 
 EVERY_PORT: Final = 0
-"""Of a listener: all of its address. Of an endpoint behind it: the one that was asked."""
+"""As a listener's port: all ports of its address. As an endpoint's: the requested port."""
 
 
 class Place:
-    """The machine, on one address or all. No socket blocks; every method may raise OSError."""
+    """Creates non-blocking sockets in the host's namespace. Every method may raise OSError."""
 
     def __init__(self, host: str) -> None:
         self.host = host
@@ -23,8 +23,8 @@ class Place:
         return open_port(self.host, listener)
 
     def lead_to(self, sock: socket.socket, listener: Listener) -> None:
-        """Let a listener's clients come to a socket that is ready. Here they do by themselves."""
+        """Steer a listener's traffic to its socket. On the host, binding is sufficient."""
 
     def socket_for(self, client: str, family: int, kind: int) -> socket.socket:
-        """Return one to ask an endpoint with, for the client at an address."""
+        """Return a socket for connecting to an endpoint on behalf of the client at an address."""
         return socket.socket(family, kind | socket.SOCK_NONBLOCK)

@@ -1,4 +1,4 @@
-"""Opens the sockets of published ports, and says in words why one cannot be opened."""
+"""Opens the sockets of published ports, and describes why one could not be opened."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ from swarmpy.observe.port_holder import port_holder
 KEEPALIVE_IDLE_S: Final = 30
 KEEPALIVE_INTERVAL_S: Final = 10
 SILENCE_MAX_MS: Final = 60_000
-"""How long sent bytes, and probes of a silent host, may go unacknowledged."""
+"""How long sent data and keepalive probes may remain unacknowledged."""
 
 SOCKETS: Final = {
     protocol: (socket.SOCK_DGRAM if protocol == UDP else socket.SOCK_STREAM, number)
     for protocol, number in NUMBERS.items()
 }
 IP_FREEBIND: Final = 15
-"""Of linux/in.h, which Python does not name."""
+"""From linux/in.h; the socket module does not define it."""
 _RESET: Final = struct.pack("ii", 1, 0)
 
 
 def open_port(host: str, listener: Listener) -> socket.socket:
-    """Return a bound, non-blocking socket, which does not listen yet. Raises OSError.
+    """Return a bound, non-blocking socket that is not listening yet. Raises OSError.
 
-    A listener with an address of its own is there on every node, and answers on the one that has
-    the address, as soon as it has. Nodes that share a machine share it.
+    A listener with its own address is bound on every node, and receives traffic as soon as a node
+    has that address. Nodes on the same host share the port.
     """
     host = listener.address or host
     sock = socket.socket(family_of(host), *SOCKETS[listener.protocol])
@@ -56,8 +56,9 @@ def open_port(host: str, listener: Listener) -> socket.socket:
 
 
 def served_by_others(listeners: Collection[Listener], host: str) -> set[Listener]:
-    """Return the listeners that need no socket: one that answers at an address among others does
-    for that address alone, too, and the kernel would give that port to nobody else.
+    """Return the listeners that need no socket because a wildcard listener covers their address.
+
+    The kernel would refuse to bind that port a second time.
     """
     return {
         one
@@ -72,7 +73,7 @@ def _answers_at(host: str, address: str) -> bool:
 
 
 def keep_alive(sock: socket.socket) -> None:
-    """Notice when the other host is gone."""
+    """Enable TCP keepalive, to detect a dead peer."""
     tcp = socket.IPPROTO_TCP
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(tcp, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
@@ -85,22 +86,22 @@ def family_of(host: str) -> socket.AddressFamily:
 
 
 def close_with_reset(sock: socket.socket, reactor: Reactor) -> None:
-    """Close so that the other end sees an error, not the end of a complete answer."""
+    """Close with a TCP reset, so that the peer sees an error instead of a clean end of stream."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
     reactor.retire(sock)
 
 
 def why_not(listener: Listener, host: str, error: OSError) -> str:
-    """Return one line for people about a port that did not open."""
+    """Return a one-line error message for a port that could not be opened."""
     port = f"port {listener.port}/{listener.protocol}"
     match error.errno:
         case errno.EADDRINUSE:
             return f"{port} is in use by {port_holder(listener.port, listener.protocol)}"
         case errno.EACCES | errno.EPERM:
-            return f"{port} needs root, or the capability CAP_NET_BIND_SERVICE"
+            return f"{port} requires root or the CAP_NET_BIND_SERVICE capability"
         case errno.EADDRNOTAVAIL:
-            return f"{port} cannot be opened: {host} is no address of this machine"
+            return f"{port} cannot be opened: {host} is not an address of this host"
         case errno.EMFILE | errno.ENFILE:
-            return f"{port} cannot be opened: too many files are open (ulimit -n)"
+            return f"{port} cannot be opened: too many open files (raise ulimit -n)"
         case _:
             return f"{port} cannot be opened: {error.strerror}"

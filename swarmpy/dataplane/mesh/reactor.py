@@ -1,7 +1,7 @@
-"""One thread that waits on many sockets, and calls whoever watches the one that is ready.
+"""A single-threaded epoll loop that calls a handler for each ready socket.
 
-asyncio has the same idea at three times the cost per new connection, and would share its
-thread with the control loops: neither may hold the other up.
+asyncio costs three times as much per new connection, and would share its thread with the
+controllers. Neither may delay the other.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ log = structlog.get_logger()
 READABLE: Final = select.EPOLLIN
 WRITABLE: Final = select.EPOLLOUT
 FAILED: Final = select.EPOLLERR | select.EPOLLHUP
-"""Told to whoever watches, wanted or not."""
+"""Always reported, even if not requested."""
 EVENTS_PER_TURN: Final = 256
 
 
 class Timer:
-    """Something to do later, unless it is cancelled before."""
+    """A scheduled callback that can be cancelled."""
 
     __slots__ = ("callback",)
 
@@ -42,17 +42,17 @@ class Timer:
 
 
 class Reactor:
-    """Everything but `call` and `stop` belongs to the thread that is in `run`."""
+    """All methods except `call` and `stop` must be called from the thread that runs `run`."""
 
     def __init__(self, clock: Clock) -> None:
         self._monotonic = clock.monotonic
         self.now_s: float = clock.monotonic()
-        """When the events came that are being worked on: monotonic seconds."""
+        """Monotonic time at which the current batch of events arrived, in seconds."""
         self.pipe = Pipe()
         self._epoll = select.epoll()
         self._watchers: dict[int, Callable[[int], None]] = {}
         self._timers: list[tuple[float, int, Timer]] = []
-        """When, and which of several at once: as tuples, which are compared without our code."""
+        """A heap of (deadline, sequence number, timer). Tuples compare without Python code."""
         self._order = itertools.count()
         self._calls: deque[Callable[[], None]] = deque()
         self._retired: list[int] = []
@@ -63,13 +63,13 @@ class Reactor:
     # --- from any thread
 
     def call(self, function: Callable[[], None]) -> None:
-        """Run a function in the reactor's thread, soon."""
-        assert not self._stopped, "the reactor has ended"
+        """Schedule a function to run in the reactor's thread."""
+        assert not self._stopped, "the reactor has stopped"
         self._calls.append(function)
         os.eventfd_write(self._wake, 1)
 
     def stop(self) -> None:
-        """End `run`; `close` comes after it. What is watched is left to whoever opened it."""
+        """Make `run` return; call `close` afterwards. Watched sockets are not closed."""
 
         def end() -> None:
             self._stopped = True
@@ -90,43 +90,44 @@ class Reactor:
                     continue
                 try:
                     watcher(events)
-                except Exception:  # a bug that one connection meets must not stop all traffic
+                except Exception:  # a bug in one connection must not stop all traffic
                     log.exception("mesh_watcher_crashed")
                     self.unwatch(fd)
             self._run_calls()
             self._run_timers()
-            # Only now, so that no descriptor changes hands while events wait for it.
+            # Close last, so that no descriptor is reused while it has pending events.
             self._bury()
 
     def close(self) -> None:
-        """Give back the descriptors, once `run` has returned and nobody calls any more.
+        """Close the reactor's descriptors, after `run` has returned and all calls have ended.
 
-        Not in `run`: whoever called `stop` may yet be about to wake the thread that has ended.
+        `run` cannot do this, because the caller of `stop` may still be about to write the wakeup
+        event.
         """
         self._epoll.close()
         self.pipe.close()
         os.close(self._wake)
 
     def watch(self, fd: int, events: int, watcher: Callable[[int], None]) -> None:
-        """Call `watcher(events)` for as long as any of `events`, an error or a hang-up holds.
+        """Call `watcher(events)` while any of `events`, an error or a hang-up is pending.
 
-        With EPOLLET among them: once, and again each time that something new has come. This
-        replaces what was watched on the descriptor before, and tells anew what holds.
+        With EPOLLET, it is called once, and again whenever new data arrives. This replaces any
+        previous watch on the descriptor and reports its current state again.
         """
         change = self._epoll.modify if fd in self._watchers else self._epoll.register
         self._watchers[fd] = watcher
         change(fd, events)
 
     def unwatch(self, fd: int) -> None:
-        """Wait for nothing on a descriptor; nothing happens when it is not watched."""
+        """Stop watching a descriptor. Does nothing if it is not watched."""
         if self._watchers.pop(fd, None) is not None:
             self._epoll.unregister(fd)
 
     def retire(self, sock: socket.socket) -> None:
-        """Close a socket at the end of this turn, which also ends the wait for its events.
+        """Stop watching a socket, and close it at the end of this iteration.
 
-        Not at once: a new socket would get its number, and with it the events that this
-        turn still holds for the old one.
+        If it were closed immediately, a new socket could reuse its descriptor and receive the
+        events still pending for the old one.
         """
         fd = sock.detach()
         self._watchers.pop(fd, None)

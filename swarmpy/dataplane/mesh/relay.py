@@ -1,11 +1,11 @@
-"""Carries bytes both ways between two connected TCP sockets until both have ended.
+"""Relays bytes in both directions between two TCP sockets until both have closed.
 
-Reading stops while the other side has not taken what was read, so a slow reader slows the
-writer down and at most one read a direction waits here. What follows a full read goes by
-the pipe; for less, copying is cheaper.
+Reading pauses until the other side has accepted the previous read. This applies backpressure and
+buffers at most one read per direction. Data after a full read is spliced; copying is cheaper for
+smaller amounts.
 
-The kernel tells of each change once, and not again while it lasts. So nothing has to be said to it
-when reading stops or a side has ended, but whoever goes on reads until nothing is left.
+The sockets are edge-triggered (EPOLLET). No epoll call is needed when reading pauses or a side
+closes, but on resuming the socket must be read until it is empty.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from swarmpy.dataplane.mesh.ports import close_with_reset, keep_alive
 from swarmpy.dataplane.mesh.reactor import READABLE, WRITABLE, Reactor
 
 READ_BYTES: Final = 64 * 1024
-"""Read at once. More is no faster."""
+"""Bytes per read. Larger reads are no faster."""
 READS_PER_TURN: Final = 4
-"""So that one fast stream leaves time for the others."""
+"""Keeps one fast stream from starving the others."""
 
 ENDED: Final = select.EPOLLRDHUP
 URGENT: Final = select.EPOLLPRI
 UNFINISHED: Final = ENDED | URGENT
-"""Something follows what one read returns, however short that is."""
+"""Events after which another read is needed, even if the last one was short."""
 CHANGES: Final = READABLE | UNFINISHED | select.EPOLLET
 
 
@@ -41,13 +41,13 @@ class Side:
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
         self.waiting = b""
-        """Read from the other side, not yet taken by this one. Until then the other is not read."""
+        """Data not yet written to this socket. The other side is not read until it is empty."""
         self.said_all = False
-        """It has ended its half, and the other side has all of it."""
+        """This side has sent EOF, and all its data has been forwarded."""
 
 
 class Relay:
-    """One carried connection."""
+    """One proxied connection."""
 
     __slots__ = (
         "_client",
@@ -67,11 +67,11 @@ class Relay:
         target: Target,
         on_end: Callable[[Relay], None],
     ) -> None:
-        """Take over both sockets, whoever watches them."""
+        """Take ownership of both sockets, replacing any existing watchers."""
         self.target = target
-        """Whose `server` is."""
+        """The endpoint that `server` is connected to."""
         self.is_awaited = False
-        """The client has spoken last: it may wait for an answer."""
+        """The client sent data last, so it may be waiting for a response."""
         self.began_s = reactor.now_s
         self._reactor = reactor
         self._client = Side(client)
@@ -79,24 +79,24 @@ class Relay:
         self._on_end = on_end
 
     def start(self) -> None:
-        """Begin to carry. The client has mostly spoken already: look there first."""
+        """Start relaying. The client has usually sent data already, so it is read first."""
         client, server = self._client, self._server
         self._watch(client, server, CHANGES)
         self._watch(server, client, CHANGES)
         self._ready(client, server, READABLE)
 
     def keep_alive(self) -> None:
-        """Notice when the endpoint's host is gone. The client's socket has that from the port."""
+        """Enable keepalive to the endpoint. The client's socket inherits it from the listener."""
         keep_alive(self._server.sock)
 
     def abort(self) -> None:
-        """Reset both connections: neither side may take this for a proper end."""
+        """Reset both connections, so that neither side sees a clean close."""
         for side in (self._client, self._server):
             close_with_reset(side.sock, self._reactor)
         self._on_end(self)
 
     def _ready(self, side: Side, other: Side, events: int) -> None:
-        """Move what can be moved now that something about `side` has changed."""
+        """Handle events on `side`, and transfer as much as possible."""
         try:
             if events & WRITABLE and side.waiting:
                 self._flush(side, other)
@@ -106,9 +106,9 @@ class Relay:
             self.abort()
 
     def _carry(self, side: Side, other: Side, events: int) -> None:
-        """Pass on what `side` says, until there is no more of it or `other` is too slow."""
+        """Forward data from `side` until it is drained or `other` would block."""
         reads = 0
-        flags = MSG_MORE if events & ENDED else 0  # so that the end goes with the last bytes
+        flags = MSG_MORE if events & ENDED else 0  # send the FIN with the last bytes
         while reads < READS_PER_TURN:
             try:
                 data = side.sock.recv(READ_BYTES)
@@ -133,17 +133,17 @@ class Relay:
             if length < READ_BYTES and not events & UNFINISHED:
                 return
             reads += 1
-        self._watch(side, other, CHANGES | WRITABLE)  # which tells anew that there is more
+        self._watch(side, other, CHANGES | WRITABLE)  # re-arm, so the remaining data is reported
 
     def _flush(self, side: Side, other: Side) -> None:
-        """Go on with what `side` did not take at once."""
+        """Write the data that `side` did not accept earlier."""
         try:
             sent = side.sock.send(side.waiting)
         except BlockingIOError:
             return
         side.waiting = side.waiting[sent:]
         if not side.waiting:
-            self._carry(other, side, URGENT)  # whatever has come meanwhile
+            self._carry(other, side, URGENT)  # read whatever has arrived in the meantime
 
     def _pass_end(self, side: Side, other: Side) -> None:
         side.said_all = True

@@ -22,13 +22,15 @@ log = structlog.get_logger()
 
 DRAIN_S: Final = 30.0
 LOOK_EVERY_S: Final = 0.05
-"""Whether clients have their answers, while tasks wait for that before they stop."""
+"""Polling interval for pending responses, which stopping tasks wait for."""
 
 T = TypeVar("T")
 
 
 class MeshRouter:
-    """seams.DataPlane in a thread of its own: traffic and decisions never wait for each other."""
+    """Implements `DataPlane` in its own thread, so traffic and controllers never block
+    each other.
+    """
 
     carries_virtual_addresses = False
     carries_virtual_ports = False
@@ -43,13 +45,13 @@ class MeshRouter:
         drain_s: float = DRAIN_S,
         place: Callable[[Listener], Place] | None = None,
     ) -> None:
-        """Publish on `listen_host`: "0.0.0.0", "::" (IPv4 as well) or one address.
+        """Publish ports on `listen_host`: "0.0.0.0", "::" (which includes IPv4) or one address.
 
-        `drain_s` is how long open connections may go on after `close`. `place` says where a
-        port is to be, if not there.
+        `drain_s` is how long open connections may continue after `close`. `factory_for` returns the
+        socket factory for a listener; the default uses `listen_host`.
         """
         self._not_kept: set[str] = set()
-        """Network policies, which only a kernel can enforce."""
+        """Ids of the network policies that are not enforced, because that requires kernel rules."""
         self._clock = clock
         self._drain_s = drain_s
         self._resolver = Resolver()
@@ -60,36 +62,36 @@ class MeshRouter:
         self._thread = threading.Thread(target=self._reactor.run, name="mesh", daemon=True)
 
     async def start(self) -> None:
-        """Begin; nothing is published before a table is installed."""
+        """Start the thread. Nothing is published until a table is installed."""
         self._thread.start()
 
     async def try_nodes(self) -> Mapping[str, float | None]:
-        """Return nothing: nobody is sent on with the client's address."""
+        """Return no results: this router does not tunnel client addresses to other nodes."""
         return {}
 
     async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
-        """Make the table true: connections that are open go on, new ones follow it.
+        """Apply the table. Open connections continue, and new ones follow the table.
 
-        Returns: (protocol, port) -> why, for each port that could not be opened here.
+        Returns: (protocol, port) -> error, for each port that could not be opened.
         """
         guards = {one.id for one in table.guards}
         if guards - self._not_kept:
-            log.error("policies_not_kept", policies=sorted(guards), why="no kernel rules here")
+            log.error("policies_not_kept", policies=sorted(guards), why="requires nftables")
         self._not_kept = guards
         resolved = await self._resolver.resolved(table)
         return await self._ask(lambda: self._switchboard.install(resolved))
 
     async def answered(self) -> None:
-        """Return once nobody waits for the answer of an endpoint that has left the table."""
+        """Wait until no client is waiting for a response from a removed endpoint."""
         while await self._ask(self._switchboard.owes_answers):
             await self._clock.sleep(LOOK_EVERY_S)
 
     async def keep(self) -> None:
-        """Return: nobody can take away what only this process has."""
+        """Return immediately: there is no kernel state to repair."""
 
     async def close(self) -> None:
-        """Close every port, and after the last connection, or `drain_s`, everything."""
-        if not self._thread.is_alive():  # never started: the reactor ends here, at once
+        """Close all ports, wait up to `drain_s` for open connections, and stop."""
+        if not self._thread.is_alive():  # never started: run the reactor here, just to stop it
             self._reactor.stop()
             self._reactor.run()
             self._reactor.close()
@@ -105,7 +107,7 @@ class MeshRouter:
             async with asyncio.timeout(self._drain_s):
                 await idle.wait()
         except TimeoutError:
-            log.warning("mesh_drain_cut_short", after_s=self._drain_s)
+            log.warning("mesh_drain_timed_out", after_s=self._drain_s)
         finally:
             self._reactor.call(self._switchboard.abort)
             self._reactor.stop()
@@ -113,7 +115,7 @@ class MeshRouter:
             self._reactor.close()
 
     async def _ask(self, question: Callable[[], T]) -> T:
-        """Return, or raise, what a function does in the reactor's thread."""
+        """Run a function in the reactor's thread, and return its result or raise its error."""
         answer: concurrent.futures.Future[T] = concurrent.futures.Future()
 
         def respond() -> None:
@@ -121,7 +123,7 @@ class MeshRouter:
                 return
             try:
                 answer.set_result(question())
-            except Exception as error:  # noqa: BLE001 - it is raised where the question was asked
+            except Exception as error:  # noqa: BLE001  # re-raised in the caller
                 answer.set_exception(error)
 
         self._reactor.call(respond)

@@ -1,7 +1,8 @@
-"""Lets one socket take what comes to any port of its address, without rules of a firewall.
+"""Steers all ports of an address to one socket, using BPF sk_lookup instead of firewall rules.
 
-The kernel asks a program before it looks for a listener. Ours looks into a map, which forgets a
-socket when that is closed.  Source: Linux 5.9, Documentation/bpf/prog_sk_lookup.rst; linux/bpf.h.
+The kernel runs the program before its normal listener lookup. The program finds the socket in a
+map, which drops a socket when it is closed.
+Source: Linux 5.9, Documentation/bpf/prog_sk_lookup.rst; linux/bpf.h.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Final
 from swarmpy.linux import syscall
 
 SOCKETS_MAX: Final = 8192
-"""Two for each virtual address of a network."""
+"""Two for each VIP of a network."""
 
 _MAP_CREATE, _MAP_UPDATE, _PROGRAM_LOAD, _LINK_CREATE = 0, 2, 5, 28
 _SOCKET_HASH, _LOOKUP_PROGRAM, _LOOKUP_HOOK = 18, 30, 36
@@ -26,10 +27,10 @@ _VALUE: Final = struct.Struct("=Q")
 
 
 class Steering:
-    """Of one network namespace. Every method may raise OSError."""
+    """The program and socket map of one network namespace. Every method may raise OSError."""
 
     def __init__(self, namespace: int) -> None:
-        """`namespace` is a descriptor of it."""
+        """`namespace` is a file descriptor of the namespace."""
         with ExitStack() as held:
             self._map = _bpf(_MAP_CREATE, "4I", _SOCKET_HASH, _KEY.size, _VALUE.size, SOCKETS_MAX)
             held.callback(os.close, self._map)
@@ -41,7 +42,9 @@ class Steering:
             self._held = held.pop_all()
 
     def lead_to(self, sock: socket.socket) -> None:
-        """Give it all ports of its address and protocol. One of TCP must listen by now."""
+        """Steer all ports of its address and protocol to a socket. A TCP socket must be
+        listening.
+        """
         key = _KEY.pack(socket.inet_aton(sock.getsockname()[0]), sock.proto)
         _bpf(_MAP_UPDATE, "I4x2Q", self._map, key, _VALUE.pack(sock.fileno()))
 
@@ -50,25 +53,25 @@ class Steering:
 
 
 def _program(sockets: int) -> list[bytes]:
-    """Return its instructions: operation, two registers, offset and constant.  Source: RFC 9669."""
+    """Return the instructions: opcode, two registers, offset and immediate. Source: RFC 9669."""
     return [
         struct.pack("<BBhi", operation, source << 4 | destination, offset, constant)
         for operation, destination, source, offset, constant in (
-            (0xBF, 6, 1, 0, 0),  # r6: the question
+            (0xBF, 6, 1, 0, 0),  # r6: the lookup context
             (0x61, 2, 6, 40, 0),  # its local_ip4
-            (0x63, 10, 2, -8, 0),  # ... begins the key, on the stack;
+            (0x63, 10, 2, -8, 0),  # ... is the first half of the key, on the stack;
             (0x61, 2, 6, 12, 0),  # its protocol
-            (0x63, 10, 2, -4, 0),  # ... ends it
+            (0x63, 10, 2, -4, 0),  # ... is the second half
             (0x18, 1, 1, 0, sockets),  # r1: the map, which takes two instructions
             (0x00, 0, 0, 0, 0),
             (0xBF, 2, 10, 0, 0),  # r2: the key
             (0x07, 2, 0, 0, -8),
             (0x85, 0, 0, 0, 1),  # call map_lookup_elem
-            (0x15, 0, 0, 7, 0),  # nothing there: to the end
+            (0x15, 0, 0, 7, 0),  # not found: jump to the end
             (0xBF, 7, 0, 0, 0),  # r7: the socket
             (0xBF, 1, 6, 0, 0),
             (0xBF, 2, 7, 0, 0),
-            (0xB7, 3, 0, 0, 2),  # this very one, whoever shares its port
+            (0xB7, 3, 0, 0, 2),  # flags: use this socket even if others share its port
             (0x85, 0, 0, 0, 124),  # call sk_assign
             (0xBF, 1, 7, 0, 0),
             (0x85, 0, 0, 0, 86),  # call sk_release
@@ -79,7 +82,7 @@ def _program(sockets: int) -> list[bytes]:
 
 
 def _bpf(command: int, layout: str, *fields: int | bytes) -> int:
-    """Return what the kernel answers; of bytes it is told where they are."""
+    """Call bpf(2) and return its result. Fields of type bytes are passed as pointers."""
     kept = [ctypes.create_string_buffer(one) if isinstance(one, bytes) else one for one in fields]
     numbers = (one if isinstance(one, int) else ctypes.addressof(one) for one in kept)
     said = ctypes.create_string_buffer(struct.pack(f"={layout}", *numbers))

@@ -13,15 +13,15 @@ from swarmpy.dataplane.mesh.traffic import Traffic
 
 BACKLOG: Final = 1024
 ACCEPTS_PER_TURN: Final = 64
-"""So that a flood of new connections leaves time for those that are open."""
+"""Keeps a flood of new connections from starving the open ones."""
 PAUSE_S: Final = 0.1
-"""Before accepting again when there are too many connections, or no descriptor left."""
+"""Delay before accepting again, after reaching the connection or descriptor limit."""
 
 _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
 class TcpListener:
-    """One port. Without endpoints it is bound but does not listen, so the kernel refuses."""
+    """One port. Without endpoints it is bound but not listening, so connections are refused."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class TcpListener:
         self._sock = place.open(listener)
 
     def refresh(self) -> None:
-        """Listen while there are endpoints. Raises OSError when the port was taken meanwhile."""
+        """Listen while there are endpoints. Raises OSError if another process took the port."""
         wanted = len(self.balancer) > 0
         if wanted and not self._listening:
             self._sock.listen(BACKLOG)
@@ -54,7 +54,7 @@ class TcpListener:
         self._listening = wanted
 
     def close(self) -> None:
-        """Give the port back at once; connections that are open go on."""
+        """Release the port immediately. Open connections continue."""
         self._listening = False
         self._reactor.unwatch(self._sock.fileno())
         self._sock.close()
@@ -72,7 +72,7 @@ class TcpListener:
                 if error.errno in _EXHAUSTED:
                     self._pause()
                     return
-                continue  # that one client gave up before it was accepted
+                continue  # this client disconnected before it was accepted
             client.setblocking(False)
             port = self._listener.port or client.getsockname()[1]
             caller = client, address[0].removeprefix("::ffff:"), port, self._place

@@ -1,4 +1,4 @@
-"""Every TCP connection that is being carried, or looks for an endpoint."""
+"""Tracks every TCP connection of the mesh router, whether connecting or established."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from swarmpy.dataplane.mesh.relay import Relay
 from swarmpy.observe.metrics import MESH_CONNECTIONS, MESH_CONNECTIONS_OPEN
 
 CONNECTIONS_MAX: Final = 8192
-"""At once, two descriptors each; more wait in the kernel's backlog."""
+"""Concurrent connections, with two descriptors each. More wait in the kernel's backlog."""
 LOOK_EVERY_S: Final = 0.5
-"""How late it may be noticed that an endpoint does not answer."""
+"""Interval of the periodic sweep, and so the precision of connect timeouts."""
 
 _CARRIED: Final = MESH_CONNECTIONS.labels("carried")
 _REFUSED: Final = MESH_CONNECTIONS.labels("no endpoint answered")
 
 
 class Traffic:
-    """Counts a target up while it has a connection, and down again."""
+    """Owns the connections, and releases a target's count when its connection closes."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -30,20 +30,20 @@ class Traffic:
         self._relays: dict[Relay, None] = {}
         """The oldest first."""
         self._looks = False
-        """From the first connection until a look finds none."""
+        """True from the first connection until a sweep finds none."""
         self._looked_s = 0.0
-        """When the last look was."""
+        """Time of the last sweep."""
         self._carried = 0
-        """Connections since then."""
+        """Connections established since the last sweep."""
         self._were_open = 0
-        """Connections at that time."""
+        """Connections open at the last sweep."""
         self._when_idle: Callable[[], None] | None = None
 
     def full(self) -> bool:
         return len(self._attempts) + len(self._relays) >= CONNECTIONS_MAX
 
     def begin(self, caller: Caller, balancer: Balancer) -> None:
-        """Take over a client that was accepted."""
+        """Take ownership of an accepted client."""
         attempt = Attempt(self._reactor, balancer, caller, self._found)
         self._attempts.add(attempt)
         if not self._looks:
@@ -51,16 +51,16 @@ class Traffic:
         attempt.next()
 
     def when_idle(self, callback: Callable[[], None]) -> None:
-        """Call back once nothing is carried any more."""
+        """Call `callback` once no connections remain."""
         self._when_idle = callback
         self._look_whether_idle()
 
     def awaited(self) -> Iterator[Endpoint]:
-        """Yield who may have an answer to give yet, once for each client that waits for it."""
+        """Yield the endpoint of each connection whose client may be waiting for a response."""
         return (relay.target.endpoint for relay in self._relays if relay.is_awaited)
 
     def abort(self) -> None:
-        """End everything; both sides see a reset."""
+        """Reset all connections on both sides."""
         for attempt in list(self._attempts):
             attempt.abort()
         for relay in list(self._relays):
@@ -93,20 +93,20 @@ class Traffic:
         self._reactor.later(LOOK_EVERY_S, self._look)
 
     def _look(self) -> None:
-        """Do what most connections end too soon for, so that it costs them nothing."""
+        """Do periodic work, which short connections therefore never pay for."""
         last_s, self._looks = self._looked_s, False
         if self._attempts or self._relays:
             self._look_later()
         self._count()
         for relay in reversed(self._relays):
             if relay.began_s < last_s:
-                break  # the last look was at this one and all before it
+                break  # the last sweep handled this connection and all older ones
             relay.keep_alive()
         for attempt in list(self._attempts):
             attempt.look()
 
     def _count(self) -> None:
-        """Let the metrics follow."""
+        """Update the metrics."""
         _CARRIED.inc(self._carried)
         MESH_CONNECTIONS_OPEN.inc(len(self._relays) - self._were_open)
         self._carried, self._were_open = 0, len(self._relays)

@@ -1,4 +1,4 @@
-"""Carries datagrams at one published port: each client keeps its endpoint while it speaks."""
+"""Proxies UDP at one published port. A client keeps its endpoint until it goes idle."""
 
 from __future__ import annotations
 
@@ -15,20 +15,24 @@ from swarmpy.dataplane.mesh.place import EVERY_PORT, Place
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
 
 IDLE_S: Final = 30.0
-"""A client that is silent for so long is forgotten. Longer keeps descriptors for nobody;
-shorter moves clients with slow exchanges to another endpoint in the middle."""
+"""Idle timeout of a client.
+
+A longer one wastes descriptors. A shorter one moves slow exchanges to another endpoint midway.
+"""
 SWEEP_S: Final = 5.0
 CLIENTS_MAX: Final = 1024
-"""For one port, a descriptor each. One more, and the longest silent is forgotten."""
+"""Per port, with one descriptor each. Beyond this, the least recently active client is evicted."""
 DATAGRAMS_PER_TURN: Final = 64
 DATAGRAM_MAX_BYTES: Final = 65_535
 
-IP_PKTINFO, IP_ORIGDSTADDR = 8, 20  # linux/in.h; the socket module does not name them
+IP_PKTINFO, IP_ORIGDSTADDR = 8, 20  # linux/in.h; the socket module does not define them
 _ANCILLARY_BYTES: Final = 2 * socket.CMSG_SPACE(20)
 
 Client: TypeAlias = tuple[Any, bytes, int]
-"""Where a client sends from, the pktinfo of our address that it sends to, and the port: where
-there are several, the answer must come from that very one."""
+"""A client's source address, and the pktinfo and port of the local address that it sends to.
+
+On a host with several addresses, replies must come from that same address.
+"""
 
 
 class Association:
@@ -41,7 +45,7 @@ class Association:
     ) -> None:
         self.sock = sock
         self.back = back
-        """What the client is answered by."""
+        """The socket from which replies are sent to the client."""
         self.target = target
         self.last_s = now_s
 
@@ -70,14 +74,14 @@ class UdpListener:
         self._timer = reactor.later(SWEEP_S, self._sweep)
 
     def refresh(self) -> None:
-        """Let go of clients whose endpoint has left; their next datagram finds another."""
+        """Drop the clients of removed endpoints. Their next datagram picks a new one."""
         self._place.lead_to(self._sock, self._listener)
         for client, association in list(self._associations.items()):
             if association.target not in self.balancer:
                 self._forget(client)
 
     def close(self) -> None:
-        """Give the port back at once, and forget every client."""
+        """Release the port immediately, and drop all clients."""
         self._timer.cancel()
         for client in list(self._associations):
             self._forget(client)
@@ -174,7 +178,7 @@ class UdpListener:
 
 
 def _own_address(ancillary: list[tuple[int, int, bytes]]) -> bytes:
-    """Return the pktinfo to answer with: our address, and any interface."""
+    """Return the pktinfo for replies: the local address, and any interface."""
     for level, kind, data in ancillary:
         if level == socket.IPPROTO_IP and kind == IP_PKTINFO:
             _interface, own, _header = struct.unpack("i4s4s", data)
@@ -185,5 +189,5 @@ def _own_address(ancillary: list[tuple[int, int, bytes]]) -> bytes:
 
 
 def _port(ancillary: list[tuple[int, int, bytes]]) -> int:
-    """Return the one that a datagram was sent to."""
+    """Return the original destination port of a datagram."""
     return next(int.from_bytes(data[2:4]) for _, kind, data in ancillary if kind == IP_ORIGDSTADDR)

@@ -1,9 +1,9 @@
-"""Where the mesh router has the virtual addresses of one network: beside its containers.
+"""The network namespace in which the mesh router holds the VIPs of one network.
 
-    container ─ the network's bridge ─ veth ─ a namespace with these addresses, and nothing else
+    container ─ the network's bridge ─ veth ─ a namespace that contains only the VIPs
 
-So no port of the machine is taken or in the way, nobody but the network is answered, and nothing
-stays when the daemon ends, however it does. All calls block.
+It uses no host ports and cannot conflict with any, is reachable only from that network, and
+disappears when the daemon exits for any reason. All calls block.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ TO_ALL = (INNER, 0x0806, 0, 0, b"\xff" * 6)
 
 
 class Annex(Place):
-    """Of the nodes that share a machine, one has it."""
+    """One network's VIP namespace. If several nodes share a host, only one of them owns it."""
 
     def __init__(self, subnet: str, held: socket.socket) -> None:
         super().__init__("")
@@ -44,18 +44,20 @@ class Annex(Place):
         self._mark = sha256(subnet.encode()).digest()[:5]
         self._outer = f"swa{self._mark.hex()}"
         self._plugged: tuple[int, int] | None = None
-        """The numbers of the outer end and of the bridge."""
+        """Interface indexes of the veth's outer end and of the bridge."""
         self._addresses: set[str] = set()
         self._callers: Callers | None = None
         self._steering: Steering | None = None
         try:
             self._steering = Steering(self._namespace)
         except OSError as error:
-            log.warning("only_named_ports_carried", subnet=subnet, why=f"no sk_lookup: {error}")
+            log.warning(
+                "vip_limited_to_declared_ports", subnet=subnet, why=f"no sk_lookup: {error}"
+            )
 
     @classmethod
     def claimed(cls, subnet: str) -> Self | None:
-        """Return that of a network; None while another node has it. Raises OSError."""
+        """Return a network's namespace, or None while another node owns it. Raises OSError."""
         try:
             held = claim(f"annex {subnet}")
         except OSError:
@@ -75,7 +77,7 @@ class Annex(Place):
             return super().socket_for(client, family, kind)
 
     def keep(self, addresses: Collection[str]) -> None:
-        """Have exactly these, once the bridge is there. Raises OSError, NetlinkError."""
+        """Assign exactly these VIPs, once the bridge exists. Raises OSError or NetlinkError."""
         bridge = addresses_in(None).get(gateway_of(self._subnet))
         if bridge is None:
             return
@@ -95,7 +97,7 @@ class Annex(Place):
                 _announce(changed & self._addresses)
 
     def close(self) -> None:
-        """Leave it to another node; no port may be open in it. Raises as `keep`."""
+        """Release the namespace, which must have no open ports. Raises as `set_addresses`."""
         try:
             with IPRoute() as route:
                 self._unplug(route)
@@ -114,8 +116,10 @@ class Annex(Place):
         return None
 
     def _plug(self, route: IPRoute, bridge: int) -> None:
-        """The inner end has one MAC address whoever has it, for containers remember that; the
-        outer one has a high one, for a bridge may take the lowest as its own.
+        """Attach the namespace to the bridge.
+
+        The inner end has the same MAC address for every owner, because containers cache it. The
+        outer end has a high one, because a bridge may adopt the lowest MAC address of its ports.
         """
         self._unplug(route)
         [of_bridge] = route.get_links(bridge)
@@ -131,13 +135,13 @@ class Annex(Place):
         self._plugged, self._addresses = (outer, bridge), set()
 
     def _unplug(self, route: IPRoute) -> None:
-        """Also what is left of a daemon that has just died."""
+        """Delete the veth, including one left by a daemon that has just died."""
         if index := self._outer_index():
             route.link("del", index=index)
 
 
 def _announce(addresses: Collection[str]) -> None:
-    """Correct whoever asked for them in vain, or knew them as a task's.  Source: RFC 5227, 2.3."""
+    """Send gratuitous ARP to update failed or stale neighbour entries. Source: RFC 5227, 2.3."""
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as cable:
         cable.bind((INNER, 0))
         mac = cable.getsockname()[4]
@@ -146,7 +150,7 @@ def _announce(addresses: Collection[str]) -> None:
 
 
 def may_build() -> bool:
-    """Say whether this process has the rights that an annex takes."""
+    """Return whether this process has the privileges to create a VIP namespace."""
     try:
         os.close(unnamed())
     except OSError:

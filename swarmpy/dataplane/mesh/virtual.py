@@ -1,8 +1,8 @@
-"""The mesh router for virtual addresses, too, where it may make network namespaces.
+"""A mesh router that also serves VIPs. It needs the privilege to create network namespaces.
 
-It takes a connection before it knows whether a task will: whoever waits for a database's port to
-open would be misled. So names go on to mean the tasks, but for those of load balancers that name
-their ports, which tasks need not have.
+It accepts a connection before it knows whether a task will, which would mislead a client that waits
+for a database port to open. Service names therefore still resolve to the tasks, except for load
+balancers that declare ports, which may differ from the tasks' ports.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from swarmpy.interfaces import Clock
 log = structlog.get_logger()
 
 KEEP_EVERY_S: Final = 2.0
-"""How soon another node takes over from one that has ended."""
+"""How quickly another node takes over from one that has exited."""
 DRAIN_S: Final = 0.2
-"""Of a node that ends: meanwhile nobody takes new connections."""
+"""Drain time at shutdown. No node accepts new VIP connections during it."""
 
 Leads: TypeAlias = tuple[tuple[str, int], ...]
 
 
 class VirtualMeshRouter(MeshRouter):
-    """A second router listens in the annexes, and asks tasks in their callers' names."""
+    """Runs a second router that listens in the VIP namespaces and connects from the clients'."""
 
     carries_virtual_ports = True
 
@@ -47,13 +47,13 @@ class VirtualMeshRouter(MeshRouter):
     ) -> None:
         super().__init__(listen_host, clock, rng, drain_s=drain_s)
         self._second = MeshRouter(listen_host, clock, rng, drain_s=DRAIN_S, place=self._place)
-        self._thread_of_annexes = ThreadPoolExecutor(1, "annexes")
+        self._thread_of_annexes = ThreadPoolExecutor(1, "vip-namespaces")
         self._lock = asyncio.Lock()
         self._table = RoutingTable()
         self._annexes: dict[str, Annex] = {}
         """By subnet."""
         self._subnets: Mapping[str, str] = {}
-        """By virtual address."""
+        """VIP -> subnet."""
         self._named = Derived[VirtualPort, Leads, Ports](_named_port)
         self._whole = Derived[Virtual, tuple[str, ...], Ports](_every_port)
 
@@ -70,7 +70,9 @@ class VirtualMeshRouter(MeshRouter):
         await self._second.answered()
 
     async def keep(self) -> None:
-        """Take up networks whose bridge has come, or whose node has gone, until cancelled."""
+        """Take over networks whose bridge has appeared or whose owner has exited, until
+        cancelled.
+        """
         while True:
             await self._clock.sleep(KEEP_EVERY_S)
             await self._follow()
@@ -98,7 +100,7 @@ class VirtualMeshRouter(MeshRouter):
             try:
                 await asyncio.wrap_future(self._thread_of_annexes.submit(work, subnet))
             except (OSError, NetlinkError) as error:
-                log.warning("virtual_addresses_not_kept", subnet=subnet, error=str(error))
+                log.warning("vip_namespace_failed", subnet=subnet, error=str(error))
 
     def _build(self, subnet: str) -> None:
         if annex := self._annexes.get(subnet) or Annex.claimed(subnet):
@@ -109,7 +111,7 @@ class VirtualMeshRouter(MeshRouter):
         self._annexes.pop(subnet).close()
 
     def _ours(self, table: RoutingTable) -> RoutingTable:
-        """Return the ports in this node's annexes, as if they were published there."""
+        """Return the ports in this node's VIP namespaces as a table of published ports."""
         each = (*self._named.of(table.ports).values(), *self._whole.of(table.virtual).values())
         ports = {
             listener: behind

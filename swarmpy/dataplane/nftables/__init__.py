@@ -1,4 +1,4 @@
-"""Service traffic by the kernel's own rules: nothing of ours touches a packet."""
+"""The nftables data plane: the kernel forwards service traffic without a userspace proxy."""
 
 from swarmpy.dataplane.nftables.router import NftablesRouter
 

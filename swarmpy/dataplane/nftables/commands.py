@@ -1,4 +1,4 @@
-"""Single commands of nft's language. Pure."""
+"""Formats individual nft commands. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from swarmpy.dataplane.nftables.skeleton import TABLE
 
 
 def chain(name: str, rules: Iterable[str]) -> Iterator[str]:
-    """Yield a chain, whether it is there already or not."""
+    """Yield the commands that create a chain or replace its rules."""
     yield f"add chain {TABLE} {name}"
     yield f"flush chain {TABLE} {name}"
     yield from (f"add rule {TABLE} {name} {rule}" for rule in rules)

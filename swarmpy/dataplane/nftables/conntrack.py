@@ -1,10 +1,13 @@
-"""Lets go of clients that would still be sent to a task that has left.
+"""Deletes conntrack entries that still direct clients to a removed endpoint.
 
-The kernel chooses once for each flow. A TCP connection ends with its task; a client that goes on
-sending datagrams from one port would never find another one. Nor would one of SCTP, which often
-comes again from its own port: the kernel knows an association for 10 s after its end, and anew
-with each attempt. A TCP connection that a dead node was to answer does not end either: for two
-minutes the client's further attempts would be sent there as well.
+The kernel picks an endpoint once per flow. An established TCP connection ends with its task, but
+three kinds of flow would never move to another endpoint:
+
+- UDP clients that keep sending from the same port.
+- SCTP clients, which often reconnect from the same port. The entry lasts 10 s after the association
+  ends, and each attempt refreshes it.
+- TCP connections to a dead node that got no reply. Retries would go there for two minutes.
+
 Source: the kernel's uapi/linux/netfilter/nfnetlink_conntrack.h.
 """
 
@@ -32,31 +35,31 @@ _V4_SOURCE, _V4_DESTINATION = 1, 2
 _PROTO_NUMBER, _PROTO_DESTINATION_PORT = 1, 3
 _STATE, _STATE_OF_SCTP, _SCTP_STATE = 4, 3, 1
 _SCTP_ESTABLISHED: Final = 4
-"""Before it there is no association, or none any more; those after it are of one that ends."""
+"""Lower states mean that there is no association. Higher states are those of a shutdown."""
 _LASTING: Final = frozenset({UDP, SCTP})
 _STATUS, _STATUS_MASK, _SEEN_REPLY = 3, 26, 2
 _LISTS_BY_STATUS: Final = tuple(map(int, os.uname().release.split(".")[:2])) >= (5, 15)
-"""Older kernels would list every connection there is."""
+"""Older kernels ignore the status filter and would dump every connection."""
 _FAMILY: Final = struct.pack("=BBH", socket.AF_INET, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class _Flow:
     raw: bytes
-    """What names it to the kernel."""
+    """The original tuple, which identifies the entry to the kernel."""
     protocol: str
     address: str
     port: int
-    """Where the client sends to."""
+    """The original destination."""
     task: str
-    """Where that goes."""
+    """The destination address after DNAT."""
     is_open: bool
-    """It was answered, and may go on after its task has left the routes."""
+    """The flow is established, and may continue after its endpoint has been removed."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
-    """Who may be at the end of a flow, by where the client sends to."""
+    """The valid task addresses for each original destination."""
 
     virtual: Mapping[str, frozenset[str]]
     ports: Mapping[VirtualPort, frozenset[str]]
@@ -77,9 +80,10 @@ class _Wanted:
 
 
 def forget_strays(netfilter: Netlink, rules: Rules, moved: Moved, of_mark: int = FLOW_MARK) -> bool:
-    """Of what has moved, forget the flows that `rules` would send elsewhere by now.
+    """Delete the UDP and SCTP flows of changed entries whose endpoint is no longer in `rules`.
 
-    Returns: some are associations that go on: look again, for they are forgotten once they end.
+    Returns: whether stale associations are still open. If so, call again to delete them once they
+    end.
 
     Raises OSError.
     """
@@ -93,8 +97,9 @@ def forget_strays(netfilter: Netlink, rules: Rules, moved: Moved, of_mark: int =
 
 
 def forget_unanswered(netfilter: Netlink, rules: Rules, moved: Moved) -> None:
-    """Likewise of the TCP connections that nobody has answered yet: clients try again after a
-    second, and find another task then. Raises OSError.
+    """Delete the stale TCP connections that have had no reply. Raises OSError.
+
+    The client retransmits after a second and then reaches another task.
     """
     wanted = _wanted(rules, moved, {TCP})
     if wanted.is_nothing or not _LISTS_BY_STATUS:
@@ -132,7 +137,7 @@ def _forget(netfilter: Netlink, flows: Iterable[_Flow]) -> None:
 def _flows(
     netfilter: Netlink, of_mark: int, protocols: Collection[str], only: bytes = b""
 ) -> Iterator[_Flow]:
-    """Yield the flows with a mark; `only` are further attributes that they must have."""
+    """Yield the flows that have a mark. `filters` are additional attributes to match."""
     marked = _number(_MARK, of_mark) + _number(_MARK_MASK, of_mark)
     for body in netfilter.listed(Message(_GET, 0, _FAMILY + marked + only)):
         entry = attributes(body[4:])
@@ -141,7 +146,13 @@ def _flows(
         spoken = OF_NUMBER.get(protocol[_PROTO_NUMBER][0])
         if spoken is None or spoken not in protocols:
             continue
-        if _PROTO_DESTINATION_PORT not in protocol:  # it is not tracked here
+        # _LONG_LIVED  _LISTS_BY_STATUS _HAS_STATUS_FILTER  _Wanted _ValidEndpoints
+        # _Wanted.is_nothing is_empty  _Wanted.is_stray is_stale  forget_strays delete_stale_flows
+        # forget_unanswered delete_unreplied_flows  _wanted _valid_endpoints  _forget _delete_flows
+        # _number _u32_attribute  *(wanted) valid  *(strays) stale  *(moved) changed  *(only)
+        # filters  *(asked) original  *(answered) reply  *(spoken) protocol_name  *(unanswered)
+        # unreplied  *(at) address
+        if _PROTO_DESTINATION_PORT not in protocol:
             continue
         yield _Flow(
             raw=entry[_TUPLE_ORIGINAL],

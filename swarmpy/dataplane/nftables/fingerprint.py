@@ -1,7 +1,8 @@
-"""Tells whether rules have changed: any in this network namespace, or those of one table.
+"""Detects changes to the nftables ruleset of this network namespace, or to one table.
 
-To list even the smallest table, libnftables reads the elements of all: a third of a second with a
-thousand services.  Source: linux/netfilter/nf_tables.h.
+It uses netlink directly, because libnftables reads the elements of all tables to list even the
+smallest one. That takes a third of a second with 1,000 services.
+Source: linux/netfilter/nf_tables.h.
 """
 
 from __future__ import annotations
@@ -19,14 +20,15 @@ _FAMILIES: Final = {"inet": 1, "ip": 2, "ip6": 10}
 
 
 def generation(netfilter: Netlink) -> int:
-    """Return a number that every change of any rule raises. Raises OSError."""
+    """Return the ruleset generation, which every change increments. Raises OSError."""
     answer = netfilter.ask(Message(_NFTABLES | _GET_GENERATION, 0, bytes(4)))
     return int.from_bytes(attributes(answer[4:])[_GENERATION], "big")
 
 
 def fingerprint(netfilter: Netlink, table: str) -> int:
-    """Return a number that is another one once a table is, such as "ip swarmpy"; 0 when there is
-    none. It means nothing to other processes. Raises OSError.
+    """Return a hash of a table such as "ip swarmpy", or 0 if it does not exist.
+
+    The value is only meaningful within this process. Raises OSError.
     """
     return sum(map(hash, _parts(netfilter, *table.split())))
 

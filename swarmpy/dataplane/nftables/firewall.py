@@ -1,7 +1,7 @@
-"""Lets connections to published ports pass the machine's other firewall rules.
+"""Lets connections to published ports pass the host's other firewall rules.
 
-A host with a Docker Engine forwards nothing by default (`FORWARD`, policy DROP), and nobody can
-accept what another table drops. Our ACCEPT rule is in `FORWARD`, directly after the jump to
+A host with a Docker Engine forwards nothing by default (`FORWARD`, policy DROP), and one table
+cannot accept what another drops. SwarmPy's ACCEPT rule is in `FORWARD`, directly after the jump to
 `DOCKER-USER`, so all of the administrator's rules in that chain apply first. Without Docker it is
 the first rule.
 """
@@ -81,36 +81,36 @@ def _delete_all(chain: str) -> None:
 
 
 def add(table: str, *rule: str, first: bool = False) -> None:
-    """Have a rule in a chain, once: at its end, or before all others.
+    """Add a rule to a chain unless it exists: at the end, or at the start if `first` is set.
 
     Raises:
-        Unavailable: it was not taken.
+        Unavailable: iptables rejected the rule.
     """
     verb = "-I" if first else "-A"
     if not _iptables("-t", table, "-C", *rule) and not _iptables("-t", table, verb, *rule):
         raise Unavailable(
-            f"iptables does not take the rule: -t {table} {verb} {' '.join(rule)}",
-            remedy="install iptables; load the kernel modules that the rule names",
+            f"iptables rejected the rule: -t {table} {verb} {' '.join(rule)}",
+            remedy="install iptables and load the kernel modules that the rule uses",
         )
 
 
 def delete(table: str, *rule: str) -> None:
-    """Remove a rule, if it is there."""
+    """Remove a rule if it exists."""
     _iptables("-t", table, "-D", *rule)
 
 
 def restore(text: str) -> None:
-    """Put whole chains in the place of those that are there; all others stay.
+    """Replace the chains in `text`, leaving all others unchanged.
 
     Raises:
-        Unavailable: they were not taken.
+        Unavailable: iptables-restore rejected them.
     """
     if _output("iptables-restore", "--noflush", stdin=text) is None:
-        raise Unavailable("iptables-restore does not take our chains", remedy="install iptables")
+        raise Unavailable("iptables-restore rejected SwarmPy's chains", remedy="install iptables")
 
 
 def remove_chain(table: str, name: str) -> None:
-    """Remove a chain, if it is there and nothing leads to it."""
+    """Remove a chain if it exists and no rule refers to it."""
     _iptables("-t", table, "-F", name)
     _iptables("-t", table, "-X", name)
 
@@ -122,7 +122,7 @@ def _iptables(*argv: str) -> bool:
 def _output(program: str, *argv: str, stdin: str = "") -> str | None:
     """Return the program's output, or None if it failed.
 
-    A child is spawned without copying this process (vfork): nothing of gRPC runs in it.
+    The child is spawned with vfork, so no gRPC code runs in it.
     """
     try:
         done = subprocess.run(

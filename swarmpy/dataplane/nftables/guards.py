@@ -1,13 +1,12 @@
-"""Network policies in nft's own language. Pure.
+"""Generates the nftables rules that enforce network policies. Pure.
 
 ```
-forwarded, first packet ─▶ leaving: is the sender guarded? ─▶ its openings, else dropped
-                        ─▶ arriving: is the receiver? ─▶ likewise
+first forwarded packet ─▶ leaving: does a policy select the source? ─▶ allow rules, else drop
+                       ─▶ arriving: does one select the destination? ─▶ allow rules, else drop
 ```
 
-All of it is a table of its own, which is replaced whole in one step: there is never a moment
-without. Frames within a bridge come here, too (`br_netfilter`). What this machine itself sends is
-let through.
+The rules have their own table, which is replaced atomically, so enforcement has no gaps. Frames
+within a bridge also pass through it (`br_netfilter`). Traffic from the host itself is allowed.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ TABLE: Final = "inet swarmpy-policies"
 REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
 FAMILIES: Final = ("ip", "ip6")
 TO_FIND_NEIGHBOURS: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
-"""IPv6's ARP, without which nobody could speak to who may."""
+"""Neighbour discovery, IPv6's equivalent of ARP. Allowed traffic depends on it."""
 
 
 def guard_commands(guards: Sequence[Guard]) -> str:
-    """Return the commands that make our table this and nothing else; without guards, none."""
+    """Return the commands that replace the table, or delete it if there are no policies."""
     lines = list(_table(guards)) if guards else []
     return REMOVAL + "".join(f"{line}\n" for line in lines)
 
@@ -48,7 +47,7 @@ def _side(
     *,
     priority: int,
 ) -> Iterator[str]:
-    """Yield one way's chains: those at the same set of policies share theirs."""
+    """Yield the chains for one direction. Addresses with the same policies share a chain."""
     at: dict[str, list[int]] = defaultdict(list)
     for number, (addresses, _) in enumerate(limits):
         for address in addresses:
@@ -102,7 +101,7 @@ def _to_ports(opening: Opening, whom: str) -> Iterator[str]:
 
 
 def _merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Return sorted ranges without overlap, which the kernel refuses."""
+    """Merge sorted port ranges, because the kernel rejects overlapping ones."""
     merged: list[tuple[int, int]] = []
     for first, last in ranges:
         if merged and first <= merged[-1][1] + 1:

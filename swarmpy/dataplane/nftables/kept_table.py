@@ -1,4 +1,4 @@
-"""A table that is written whole, and put back when somebody else changes it."""
+"""An nftables table that is always written in full, and restored after external changes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ log = structlog.get_logger()
 
 
 class KeptTable:
-    """Both methods may raise Unavailable or OSError; what is there is then written anew."""
+    """Both methods may raise Unavailable or OSError. The next `write` then rewrites the table."""
 
     def __init__(
         self,
@@ -22,18 +22,18 @@ class KeptTable:
         netfilter: Callable[[], AbstractContextManager[Netlink]],
         run: Callable[[str], object],
     ) -> None:
-        """`netfilter` lends a way to ask the kernel, `run` gives it commands."""
+        """`netfilter` provides a netlink socket, and `run` executes nft commands."""
         self._name = name
         self._netfilter = netfilter
         self._run = run
         self._written: str | None = None
-        """What was written last; None: not known."""
+        """The commands last written, or None if the table's state is unknown."""
         self._fingerprint = 0
         self._right_at: int | None = None
-        """Generation of the kernel's rules at which it was certain to be as it should."""
+        """The ruleset generation at which the table was last known to be correct."""
 
     def write(self, commands: str) -> None:
-        """Make the table what these commands make of it, unless they were the last ones."""
+        """Run the commands that define the table, unless they are the same as last time."""
         if commands == self._written:
             return
         self._written = None
@@ -43,7 +43,7 @@ class KeptTable:
         self._written = commands
 
     def mend(self) -> bool:
-        """Return whether somebody had changed it."""
+        """Restore the table if it was changed externally, and return whether it was."""
         commands = self._written
         if commands is None:
             return False
@@ -54,5 +54,5 @@ class KeptTable:
                 return False
         self._written = None
         self.write(commands)
-        log.warning("rules_put_back", table=self._name)
+        log.warning("rules_restored", table=self._name)
         return True

@@ -1,6 +1,6 @@
-"""Makes rules true in this network namespace's kernel, and notices when somebody changes them.
+"""Programs nftables and routes in the current network namespace, and repairs external changes.
 
-Everything here blocks and belongs to one thread.
+All calls block and must be made from one thread.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ UNKNOWN: Final = -1
 
 
 class Kernel:
-    """What an earlier daemon wrote stays until the first rules are written."""
+    """Rules written by an earlier daemon remain until the first `write`."""
 
     def __init__(self, published_address: str = "", node: str = "") -> None:
-        """`node` is this node's IPv4 address, where others send what clients ask.
+        """`node` is this node's IPv4 address, to which other nodes tunnel client traffic.
 
-        Raises Unavailable without libnftables, OSError without the right to ask.
+        Raises Unavailable if libnftables is missing, and OSError if permission is denied.
         """
         self._nft = Libnftables()
         self._netfilter = Netlink(NETFILTER)
@@ -47,35 +47,35 @@ class Kernel:
         self._ways = Ways(node)
         self.keeps_clients = bool(node) and self._open_ways()
         self._true: Rules | None = None
-        """None: not known, so everything is written anew."""
+        """None if the kernel's state is unknown, which forces a full rewrite."""
         self._bridges: set[str] = set()
         self._moved = Moved()
-        """Since `settle`."""
+        """Entries changed since the last `settle`."""
         self._guards = KeptTable(guards.TABLE, lambda: nullcontext(self._netfilter), self._run)
         self._right_at = UNKNOWN
-        """Generation of the kernel's rules at which ours were certain to be as they should."""
+        """The ruleset generation at which the table was last known to be correct."""
         self._fingerprint: int | None = None
-        """Of our table as it was then; None when nobody has looked."""
+        """The table's fingerprint at that generation, or None if it has not been computed."""
 
     def _open_ways(self) -> bool:
         try:
             self._ways.open()
         except Unavailable as error:
-            log.warning("clients_not_kept", error=str(error), why="tasks see nodes in their place")
+            log.warning("client_addresses_not_preserved", error=str(error), fallback="SNAT")
             return False
         return True
 
     @property
     def is_known(self) -> bool:
-        """What was written last is true, as far as we know."""
+        """Whether the last `write` succeeded, so that the kernel's state is known."""
         return self._true is not None
 
     def write(self, rules: Rules) -> None:
-        """Make these rules true in one step; connections that are open go on.
+        """Apply the rules atomically. Open connections are not affected.
 
         Raises:
-            Unavailable: the kernel refused; what is there is not known.
-            OSError: likewise, of the addresses to answer for.
+            Unavailable: the kernel rejected them, and its state is now unknown.
+            OSError: the same, for the VIP routes.
         """
         self._guards.write(guards.guard_commands(rules.guards))
         before, self._true = self._true, None
@@ -97,10 +97,10 @@ class Kernel:
         self._true = rules
 
     def settle(self) -> None:
-        """Do what may come a moment after `write`. Raises as `write`.
+        """Do the work that can follow shortly after `write`. Raises as `write`.
 
-        Tasks that have come are let reach themselves by virtual addresses, and clients that
-        send datagrams to who has left, or wait for it, find another one.
+        Enables hairpin mode so that new tasks can reach themselves through a VIP, and deletes stale
+        conntrack entries so that clients of removed endpoints move to another one.
         """
         rules = self._true
         if rules is None:
@@ -115,7 +115,7 @@ class Kernel:
             self._bridges |= new
 
     def keep(self) -> bool:
-        """Put back what somebody took away; return whether anything was missing.
+        """Restore anything that was removed externally, and return whether anything was missing.
 
         Raises as `write`.
         """
@@ -133,13 +133,13 @@ class Kernel:
         return mended or bool(missing)
 
     def close(self) -> None:
-        """Leave everything as it is: traffic goes on without us."""
+        """Close the sockets. The rules stay, so traffic continues without the daemon."""
         self._routes.close()
         self._ways.close()
         self._netfilter.close()
 
     def remove(self) -> None:
-        """Take all that is ours away. Raises as `write`."""
+        """Remove all of SwarmPy's tables, routes and rules. Raises as `write`."""
         self._true = None
         self._routes.stop_answering(self._routes.answered())
         self._ways.remove()
@@ -157,7 +157,7 @@ class Kernel:
         return generation(self._netfilter)
 
     def _run(self, commands: str, *, anew: bool = False) -> None:
-        """Write; note whether our table is certain to be as we want it."""
+        """Run commands, and record whether the table is now known to be correct."""
         before = self._generation()
         self._nft.run(commands)
         after = self._generation()
@@ -166,7 +166,7 @@ class Kernel:
         self._fingerprint = None
 
     def _mend(self, rules: Rules) -> bool:
-        """Compare our table with what it was when it was right, if any rule anywhere changed."""
+        """If the ruleset has changed, compare the table's fingerprint and rewrite it if needed."""
         now = self._generation()
         if now == self._right_at and self._fingerprint is not None:
             return False
@@ -177,7 +177,7 @@ class Kernel:
         somebody_changed_it = self._fingerprint is not None
         self._write_whole(rules)
         if somebody_changed_it:
-            log.warning("rules_put_back", table=TABLE)
+            log.warning("rules_restored", table=TABLE)
         return somebody_changed_it
 
 
@@ -186,10 +186,10 @@ def _addresses(rules: Rules) -> set[str]:
 
 
 def check() -> None:
-    """Try whether this kernel takes our rules, in a table that is gone again at once.
+    """Check that the kernel accepts the rules, using a temporary table.
 
     Raises:
-        Unavailable: it, or its library, does not.
+        Unavailable: the kernel or libnftables does not.
     """
     nft = Libnftables()
     trial = f"{TABLE}-trial"

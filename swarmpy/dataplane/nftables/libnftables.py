@@ -1,6 +1,6 @@
-"""Speaks with the kernel's packet filter through libnftables, without starting a process.
+"""Runs nft commands in-process through libnftables.
 
-One command costs 3 ms this way and 18 ms through `nft`. Source: libnftables(3).
+A command takes 3 ms this way, and 18 ms through the `nft` program. Source: libnftables(3).
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ LIBRARY: Final = "libnftables.so.1"
 
 
 class Libnftables:
-    """For one thread at a time: a context of the library is not shared."""
+    """A libnftables context. Only one thread may use it at a time."""
 
     def __init__(self) -> None:
-        """Raises Unavailable where the library is missing."""
+        """Raises Unavailable if the library is missing."""
         try:
             self._library = ctypes.CDLL(LIBRARY)
         except OSError as error:
@@ -34,10 +34,10 @@ class Libnftables:
         self._library.nft_ctx_buffer_error(self._context)
 
     def run(self, commands: str) -> str:
-        """Do everything that the commands say, or nothing; return what they print.
+        """Run the commands as one transaction, and return their output.
 
         Raises:
-            Unavailable: the kernel, or the library, refused them.
+            Unavailable: the kernel or the library rejected them.
         """
         failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
         printed = self._library.nft_ctx_get_output_buffer(self._context) or b""
@@ -45,6 +45,6 @@ class Libnftables:
         if failed:
             first = errors.decode(errors="replace").strip().partition("\n")[0]
             if first.endswith(os.strerror(errno.EPERM)):
-                raise Unavailable("nftables needs root, or the capability CAP_NET_ADMIN")
-            raise Unavailable(f"nftables refused a change: {first}")
+                raise Unavailable("nftables requires root or the CAP_NET_ADMIN capability")
+            raise Unavailable(f"nftables rejected a change: {first}")
         return bytes(printed).decode(errors="replace")

@@ -1,4 +1,4 @@
-"""The little of netlink that has to be quick: many messages in one call, answers as bytes.
+"""A minimal netlink client for hot paths: it batches messages and returns raw replies.
 
 pyroute2 takes 15 ms to open a socket and 0.2 ms for each message. Source: netlink(7).
 """
@@ -29,7 +29,7 @@ _ERROR: Final = 2
 _DONE: Final = 3
 _RECEIVE_BYTES: Final = 1 << 18
 _BATCH: Final = 128
-"""Messages of one call: their answers have to fit into the socket's buffer."""
+"""Messages per send. Their acknowledgements must fit in the socket's receive buffer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Message:
 
 
 class Netlink:
-    """One conversation with one part of the kernel. Every method may raise OSError."""
+    """A netlink socket for one protocol family. Every method may raise OSError."""
 
     def __init__(self, family: int) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family)
@@ -51,7 +51,7 @@ class Netlink:
         self._socket.close()
 
     def do(self, messages: Iterable[Message], *, may_be_gone: bool = False) -> None:
-        """Have all of these done. `may_be_gone` forgives that something is not there."""
+        """Send requests and wait for their acks. `missing_ok` ignores ENOENT and ESRCH."""
         waiting = list(messages)
         for start in range(0, len(waiting), _BATCH):
             self._do(waiting[start : start + _BATCH], may_be_gone=may_be_gone)
@@ -61,7 +61,7 @@ class Netlink:
         errors = []
         for _ in messages:
             kind, body = next(self._answers())
-            assert kind == _ERROR, "what is not asked for a listing is acknowledged"
+            assert kind == _ERROR, "requests other than dumps are acknowledged"
             (code,) = struct.unpack_from("=i", body)
             forgiven = {0, -2, -3} if may_be_gone else {0}  # ENOENT, ESRCH
             if code not in forgiven:
@@ -70,7 +70,7 @@ class Netlink:
             raise OSError(errors[0], os.strerror(errors[0]))
 
     def ask(self, message: Message) -> bytes:
-        """Return the one answer."""
+        """Send a request and return its single reply."""
         self._send([message], F_REQUEST)
         kind, body = next(self._answers())
         if kind == _ERROR:
@@ -79,7 +79,7 @@ class Netlink:
         return body
 
     def listed(self, message: Message) -> Iterator[bytes]:
-        """Yield every answer; all have to be taken."""
+        """Send a dump request and yield every reply. The caller must consume them all."""
         self._send([message], F_REQUEST | F_DUMP)
         while True:
             for kind, body in self._received():
@@ -126,12 +126,12 @@ def attribute(kind: int, value: bytes) -> bytes:
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
-    """Return kind -> value."""
+    """Return attribute type -> value."""
     return dict(each_of(data))
 
 
 def each_of(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the kind and the value of each attribute."""
+    """Yield the type and value of each attribute."""
     offset, last = 0, len(data) - 4
     while offset <= last:
         length, kind = _ATTRIBUTE.unpack_from(data, offset)

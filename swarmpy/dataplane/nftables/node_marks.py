@@ -1,8 +1,8 @@
-"""By which node a client came, as a mark of its connection, in nft's own language. Pure.
+"""Generates the nft commands that mark a connection with the node at the other end. Pure.
 
-A client that asked one node waits for that node's answer, wherever the task is. So a packet that
-goes to the task's node, and its answer, carry the mark of the node at the other end, which names
-the way there (`ways.py`).
+A client expects the reply from the node that it connected to, wherever the task runs. Packets to
+the task's node, and their replies, therefore carry a mark that identifies the other node and
+selects the route to it (`tunnel_routes.py`).
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, PUBLISHED_
 
 
 def mark_of(node: str, tunnel_mark: int = NODE_MARK) -> int:
-    """Return the mark of a node, by its address, on the tunnel that has this mark bit."""
+    """Return the mark for a node address on the tunnel that uses this mark bit."""
     return tunnel_mark | int(IPv4Address(node)) & NODE_BITS
 
 
 def others(nodes: Collection[str], own: str) -> frozenset[str]:
-    """Return the nodes that this one and they themselves can tell from all others."""
+    """Return the other nodes whose marks are unique; none if this node's own mark is not."""
     held = Counter(map(mark_of, nodes))
     known = {node for node in nodes if held[mark_of(node)] == 1}
     return frozenset(known - {own}) if own in known else frozenset()
 
 
 def from_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    """Yield the commands after which what comes by these nodes goes back by them."""
+    """Yield the commands that route replies back through the node that sent the request."""
     for verb, nodes in _changes(old, new):
         yield from elements(
             verb, "from_nodes", (f"{mac_of(one)} : {mark_of(one)}" for one in nodes)
@@ -37,7 +37,7 @@ def from_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:
 
 
 def to_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    """Yield the commands after which clients go on to these nodes with their own addresses."""
+    """Yield the commands that tunnel traffic to these nodes with client addresses preserved."""
     for verb, nodes in _changes(old, new):
         marks = (f"{one} : {mark_of(one) | PUBLISHED_MARK}" for one in nodes)
         yield from elements(verb, "to_nodes", marks)

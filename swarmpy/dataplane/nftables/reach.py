@@ -1,6 +1,6 @@
-"""Which other nodes answer by the way that clients are sent on with their own addresses.
+"""Tracks which nodes are reachable through the tunnel that preserves client addresses.
 
-A firewall may close it: then the node asks in its own name, which needs no such way.
+A firewall may block the tunnel. The node then falls back to SNAT, which does not need it.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ log = structlog.get_logger()
 
 ASK_NEW_EVERY_S: Final = 1.0
 ASK_ALL_EVERY_S: Final = 30.0
-"""How long clients are sent on by a way that somebody has closed meanwhile."""
+"""The longest time for which traffic is still sent through a tunnel that has become blocked."""
 
 
 class Reach:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.nodes: frozenset[str] = frozenset()
-        """Addresses of all that may answer. Set by the router."""
+        """Addresses of all candidate nodes. Set by the router."""
         self.answering: frozenset[str] = frozenset()
-        """Of those that did, when they were asked last."""
+        """Addresses of the nodes that responded to their last probe."""
 
     async def changed(self) -> None:
-        """Return once other nodes answer than before."""
+        """Wait until the set of reachable nodes changes."""
         asked_all_s, before = self._clock.monotonic(), self.answering
         while self.answering == before:
             await self._clock.sleep(ASK_NEW_EVERY_S)
@@ -42,17 +42,19 @@ class Reach:
                 await self.ask(self.nodes)
 
     async def ask(self, nodes: Collection[str]) -> Mapping[str, float | None]:
-        """Ask these for an answer; return the seconds until it came, None where none did."""
+        """Probe nodes, and return each round-trip time in seconds, or None if there was
+        no reply.
+        """
         if not nodes:
             return {}
         try:
             took = await asyncio.to_thread(try_nodes, nodes)
         except (Unavailable, OSError) as error:
-            log.warning("nodes_not_asked", error=str(error))
+            log.warning("node_probe_failed", error=str(error))
             return {}
         answer = {node for node, seconds in took.items() if seconds is not None}
         now = (self.answering - took.keys() | answer) & self.nodes
         if now != self.answering:
-            log.info("nodes_answering", nodes=sorted(now))
+            log.info("reachable_nodes_changed", nodes=sorted(now))
             self.answering = now
         return took

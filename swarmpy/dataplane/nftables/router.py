@@ -1,8 +1,8 @@
-"""A data plane of kernel rules, with the mesh router behind it.
+"""The nftables data plane, with the mesh router as a fallback.
 
-The mesh router holds every published port: so a port that another program has is known by name,
-no program takes one of ours, and what the rules do not catch (the machine's own calls to
-127.0.0.1, IPv6, a port whose rule somebody has just removed) is answered all the same.
+The mesh router binds every published port. This detects and identifies a program that already uses
+the port, and stops others from taking it. It also serves what the rules do not match: local
+connections to 127.0.0.1, IPv6, and ports whose rule has just been removed externally.
 """
 
 from __future__ import annotations
@@ -32,16 +32,19 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 KEEP_EVERY_S: Final = 3.0
-"""How soon what somebody removed is back. A look costs a message to the kernel while no rule on
-the machine changes, and a fingerprint of our table when one did."""
+"""Interval of the repair check.
+
+A check costs one netlink message if the host's ruleset is unchanged, and a fingerprint of the table
+otherwise.
+"""
 SETTLE_S: Final = 0.2
-"""After a change, until the bridges are looked at: several changes come close together."""
+"""Delay between a change and the update of the bridges, to batch changes that come together."""
 
 T = TypeVar("T")
 
 
 class Tables(Protocol):
-    """What of the kernel a router writes to. All of it blocks, and may raise Unavailable."""
+    """The kernel backend of a router. All methods block and may raise Unavailable."""
 
     keeps_clients: bool
 
@@ -55,7 +58,9 @@ class Tables(Protocol):
 
 
 class NftablesRouter:
-    """seams.DataPlane. What it wrote outlives it: traffic goes on while the daemon is down."""
+    """Implements `DataPlane`. Its rules outlive it, so traffic continues while the daemon
+    is down.
+    """
 
     carries_virtual_addresses = carries_virtual_ports = True
     keeps_policies = True
@@ -68,7 +73,7 @@ class NftablesRouter:
         on_close: Callable[[], None] = lambda: None,
         node: str = "",
     ) -> None:
-        """`mesh` is started and closed with this. `node` is the node's own IPv4 address."""
+        """`mesh` is started and closed with this router. `node` is the node's IPv4 address."""
         self._on_close = on_close
         self._mesh = mesh
         self._clock = clock
@@ -80,7 +85,7 @@ class NftablesRouter:
         self._lock = asyncio.Lock()
         self._written = asyncio.Event()
         self._table: RoutingTable | None = None
-        """What is to be true, without ports that others hold."""
+        """The desired table, without the ports that could not be opened."""
         self._resolver = Resolver()
         self._rules_of = RulesOf()
         self._reach = Reach(clock)
@@ -90,18 +95,18 @@ class NftablesRouter:
         return self._kernel is not None and self._kernel.keeps_clients
 
     async def start(self) -> None:
-        """Begin; nothing changes before a table is installed."""
+        """Start the router. No traffic is affected until a table is installed."""
         await self._mesh.start()
         self._kernel = await self._do(self._open)
 
     def _open(self) -> Tables:
-        """Return what is written to. In the kernel's thread."""
+        """Create the kernel backend. Runs in the backend's thread."""
         return Kernel(self._published_address, self._node)
 
     async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
-        """Make the table true: connections that are open go on, new ones follow it.
+        """Apply the table. Open connections continue, and new ones follow the table.
 
-        Returns: (protocol, port) -> why, for each port that could not be opened here.
+        Returns: (protocol, port) -> error, for each port that could not be opened.
         """
         async with self._lock:
             table = await self._resolver.resolved(table)
@@ -117,24 +122,25 @@ class NftablesRouter:
         return closed
 
     async def try_nodes(self) -> Mapping[str, float | None]:
-        """Ask all nodes that clients are sent on to for an answer by the same way."""
+        """Probe all peer nodes through the tunnel that carries client traffic."""
         return await self._reach.ask(self._reach.nodes)
 
     async def answered(self) -> None:
-        """Return once nobody waits for who has left, as far as the mesh router carries it.
+        """Wait until no client of the mesh router is waiting on a removed endpoint.
 
-        What the kernel carries is not seen: there `core.step.UNDER_WAY_S` has to do.
+        Connections that the kernel forwards are not tracked here. They rely on the fixed grace
+        period in `core/container/step.py`.
         """
         await self._mesh.answered()
 
     async def keep(self) -> None:
-        """Put back what others take away, until cancelled."""
+        """Repair external changes and probe peer nodes, until cancelled."""
         async with TaskGroup() as tasks:
             tasks.create_task(self._follow_reach())
             tasks.create_task(self._keep_rules())
 
     async def _follow_reach(self) -> None:
-        """Send clients on with their own addresses to nodes that answer, and to no others."""
+        """Preserve client addresses only towards the nodes that are reachable by the tunnel."""
         while True:
             await self._reach.changed()
             async with self._lock:
@@ -158,7 +164,7 @@ class NftablesRouter:
                 await self._keep(all_of_it=is_due)
 
     async def settle(self) -> None:
-        """Do now what `keep` does soon after a change."""
+        """Immediately do the background work that normally follows a change."""
         await self._reach.ask(self._reach.nodes)
         async with self._lock:
             if self._table is not None:
@@ -166,10 +172,10 @@ class NftablesRouter:
             await self._keep(all_of_it=True)
 
     async def remove(self) -> None:
-        """Take away everything of ours that is in the kernel.
+        """Remove all of SwarmPy's state from the kernel.
 
         Raises:
-            Unavailable: the kernel refused.
+            Unavailable: the kernel rejected the change.
         """
         assert self._kernel is not None, "nothing is removed before start()"
         async with self._lock:
@@ -177,7 +183,7 @@ class NftablesRouter:
             await self._do(self._kernel.remove)
 
     async def close(self) -> None:
-        """Close what the mesh router holds; the kernel's rules stay."""
+        """Close the mesh router's ports. The kernel's rules stay."""
         await self._mesh.close()
         if self._kernel is not None:
             await self._do(self._kernel.close)
@@ -194,7 +200,7 @@ class NftablesRouter:
         try:
             await self._do(lambda: kernel.write(rules))
         except (Unavailable, OSError) as error:
-            # The mesh router carries published ports meanwhile.
+            # The mesh router serves published ports in the meantime.
             log.warning("rules_not_written", error=str(error), retry_s=KEEP_EVERY_S)
 
     async def _keep(self, *, all_of_it: bool) -> None:
@@ -206,8 +212,8 @@ class NftablesRouter:
                 await self._write()
             await self._do(self._kernel.keep if all_of_it else self._kernel.settle)
         except (Unavailable, OSError) as error:
-            log.warning("rules_not_kept", error=str(error), retry_s=KEEP_EVERY_S)
+            log.warning("rules_repair_failed", error=str(error), retry_s=KEEP_EVERY_S)
 
     async def _do(self, work: Callable[[], T]) -> T:
-        """Return what blocking work returns, done in the kernel's thread."""
+        """Run blocking work in the backend's thread, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)

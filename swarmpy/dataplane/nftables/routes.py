@@ -1,7 +1,7 @@
-"""Makes this machine answer for virtual addresses on the networks that its containers are on.
+"""Manages the local routes for VIPs, and the bridge settings that VIPs need.
 
-A virtual address is a local route and nothing else: so the machine answers who asks for its
-hardware address, and echo requests, while no interface has it and nothing is sent from it.
+A VIP is only a local route. The host answers ARP and echo requests for it, but no interface has the
+address and it is never chosen as a source address.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from swarmpy.dataplane.nftables.netlink import (
 from swarmpy.errors import Unavailable
 
 PROTOCOL: Final = 83
-"""Marks our routes (rtm_protocol, of which 0 to 4 and some up to 196 are taken by others)."""
+"""The rtm_protocol that marks SwarmPy's routes. 0 to 4 and some values up to 196 are taken."""
 TABLE_LOCAL: Final = 255
 RTN_LOCAL: Final = 2
 SCOPE_HOST: Final = 254
@@ -52,7 +52,7 @@ class Routes:
         self._quick.close()
 
     def answered(self) -> set[str]:
-        """Return the addresses that we made this machine answer for."""
+        """Return the VIPs for which a local route is installed."""
         asked = Message(_GET_ROUTE, 0, bytes([socket.AF_INET]).ljust(_HEADER_BYTES, b"\0"))
         return {
             socket.inet_ntoa(attributes(route[_HEADER_BYTES:])[_RTA_DESTINATION])
@@ -61,7 +61,7 @@ class Routes:
         }
 
     def answer(self, addresses: Iterable[str]) -> None:
-        """Answer for these too."""
+        """Add local routes for these VIPs."""
         flags = F_CREATE | F_REPLACE
         self._quick.do(Message(_NEW_ROUTE, flags, self._route(address)) for address in addresses)
 
@@ -78,10 +78,10 @@ class Routes:
         return header + to + attribute(_RTA_INTERFACE, struct.pack("=I", self._loopback))
 
     def prepare_bridges(self, subnets: Collection[str]) -> set[str]:
-        """Let tasks on these networks reach themselves by a virtual address.
+        """Let tasks on these networks reach themselves through a VIP.
 
-        A bridge sends no frame back to where it came from, unless it is told to; and an answer
-        whose source is one of the machine's own addresses is thrown away, unless it is expected.
+        A bridge sends a frame back out of its ingress port only in hairpin mode. The kernel drops a
+        reply whose source is a local address unless `accept_local` is set.
 
         Returns: the names of the bridges.
         """
@@ -100,7 +100,7 @@ class Routes:
             return
         name = str(bridge.get_attr("IFLA_IFNAME"))
         set_sysctl(f"ipv4/conf/{name}/accept_local", "1")
-        for told in ("all", name):  # whoever tells of better ways looks for them with each packet
+        for told in ("all", name):  # checking for ICMP redirects costs time on every packet
             set_sysctl(f"ipv4/conf/{told}/send_redirects", "0")
         if _strict_about_ways(name):
             set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
@@ -111,7 +111,7 @@ class Routes:
 
 
 def mtu_of(netlink: IPRoute, address: str) -> int | None:
-    """Return the MTU of the interface that has an address; None when none has."""
+    """Return the MTU of the interface that has an address, or None if there is none."""
     for message in netlink.get_addr():
         if message.get_attr("IFA_ADDRESS") == address:
             (link,) = netlink.get_links(message["index"])
@@ -121,15 +121,15 @@ def mtu_of(netlink: IPRoute, address: str) -> int | None:
 
 @contextlib.contextmanager
 def refusals() -> Iterator[None]:
-    """Raise Unavailable for what the kernel does not take."""
+    """Translate netlink errors to Unavailable."""
     try:
         yield
     except NetlinkError as error:
-        raise Unavailable(f"the kernel refused a route or a bridge's setting: {error}") from error
+        raise Unavailable(f"the kernel rejected a route or bridge setting: {error}") from error
 
 
 def set_sysctl(name: str, value: str) -> bool:
-    """Set one of this network namespace; return False where there is no such thing."""
+    """Set a sysctl in this network namespace. Return False if that fails or it does not exist."""
     path = PROC / name
     try:
         if path.read_text().strip() != value:
@@ -140,7 +140,7 @@ def set_sysctl(name: str, value: str) -> bool:
 
 
 def _strict_about_ways(interface: str) -> bool:
-    """Say whether packets are thrown away whose answer would leave by another interface."""
+    """Return whether strict reverse path filtering is in effect on an interface."""
     values = [(PROC / f"ipv4/conf/{name}/rp_filter").read_text() for name in ("all", interface)]
     return max(int(value) for value in values) == 1
 

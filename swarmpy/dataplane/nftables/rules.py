@@ -1,16 +1,16 @@
-"""What is written into the kernel for a routing table, in nft's own language. Pure.
+"""Generates the nft commands for a routing table. Pure.
 
 ```
-to a virtual address ─▶ networks: was it sent from its network? ─▶ virtual: how many tasks?
-    ─▶ one of so many slots, at random ─▶ tasks: (address, slot) → the task's address
+to a VIP ─▶ networks: is the source on its network? ─▶ virtual: how many tasks?
+    ─▶ a random slot ─▶ tasks: (address, slot) → the task's address
     or ─▶ virtual_ports: how many? ─▶ a slot ─▶ targets: (address, port, slot) → address and port
 to a published port ─▶ published: how many? ─▶ a slot ─▶ hops: (port, slot) → address and port
-    or, of one address ─▶ virtual_ports, as above
+    or, on an external address ─▶ virtual_ports, as above
 ```
 
-All of these are hash maps, so a packet costs the same however many services there are, and a
-change touches a handful of elements however large the table is. Only the first packet of a
-connection comes here: what is open goes on as it began.
+All of these are hash maps. The cost per packet does not depend on the number of services, and a
+change touches only a few elements. Only the first packet of a connection passes these rules, so
+open connections keep their endpoint.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
 
 
 def whole(rules: Rules, options: Options) -> str:
-    """Return the commands that make our table this and nothing else, whatever it was before."""
+    """Return the commands that replace the entire table."""
     lines = [f"add table {TABLE}", f"delete table {TABLE}", *skeleton(options)]
     lines += _steps(Rules(), rules, moved(Rules(), rules))
     return "\n".join(lines) + "\n"
 
 
 def changes(old: Rules, new: Rules, news: Moved) -> str:
-    """Return the commands that lead from `old` to `new` in one step; "" when nothing changes."""
+    """Return the commands that turn `old` into `new` in one transaction; "" if they are equal."""
     lines = list(_steps(old, new, news))
     return "\n".join(lines) + "\n" if lines else ""
 
 
 def removal() -> str:
-    """Return the commands after which nothing of ours is there."""
+    """Return the commands that delete the table."""
     return f"add table {TABLE}\ndelete table {TABLE}\n"
 
 
@@ -70,10 +70,10 @@ def _subnets(rules: Rules) -> set[str]:
 
 
 def _networks(old: set[str], new: set[str]) -> Iterator[str]:
-    """Only who is on a network reaches its virtual addresses.
+    """Yield the chain that restricts each network's VIPs to clients on that network.
 
-    One rule for each network that the node is on: of these there are few, and an interval map
-    cannot lead to a chain that is made in the same step.
+    It has separate rules for each of the node's networks. There are few of them, and an interval
+    map cannot refer to a chain that is created in the same transaction.
     """
     if old != new:
         yield from chain(

@@ -1,7 +1,7 @@
-"""Holds the published ports of SCTP, which kernel rules carry and the mesh router does not.
+"""Reserves published SCTP ports, which kernel rules forward but the mesh router does not.
 
-Each has a socket that is bound and does not listen: so a port that another program has is known
-by name, no program takes one of ours, and who comes where no rule leads on is refused.
+Each port has a bound socket that is not listening. This detects and identifies a program that
+already uses the port, stops others from taking it, and refuses clients that match no rule.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ EVERYWHERE: Final = "0.0.0.0"  # noqa: S104  rules are for IPv4
 
 
 class SctpPorts:
-    """Used by one thread: the first port may have the kernel load its module, which blocks."""
+    """Used by one thread. Opening the first port may block while the kernel loads its module."""
 
     def __init__(self, published_address: str = "", conntrack: Path = CONNTRACK) -> None:
-        """`conntrack` has the settings of the kernel's connection tracking."""
+        """`conntrack` is the directory of the kernel's conntrack sysctls."""
         self._host = published_address or EVERYWHERE
         self._conntrack = conntrack
         self._held: dict[Listener, socket.socket] = {}
 
     def hold(self, table: RoutingTable) -> tuple[RoutingTable, Mapping[tuple[str, int], str]]:
-        """Hold the published ports of SCTP in a table, and no others.
+        """Reserve exactly the published SCTP ports in a table.
 
-        Returns: the table as far as this kernel can carry it, and (protocol, port) -> why, for
-            each port that does not answer here.
+        Returns: the part of the table that this kernel supports, and (protocol, port) -> error for
+        each port that is not open.
         """
         published = [one for one in table.endpoints if one.protocol == SCTP]
         virtual = [one.listener for one in table.ports if one.listener.protocol == SCTP]
@@ -50,7 +50,7 @@ class SctpPorts:
         return table, self._open(held)
 
     def close(self) -> None:
-        """Let go of all of them."""
+        """Release all ports."""
         for sock in self._held.values():
             sock.close()
         self._held.clear()
@@ -59,7 +59,7 @@ class SctpPorts:
         closed = {}
         for listener in listeners - self._held.keys():
             if ":" in listener.address:
-                why = f"port {listener.port}/sctp cannot answer at {listener.address}: only at IPv4"
+                why = f"port {listener.port}/sctp cannot listen on {listener.address}: IPv4 only"
                 closed[SCTP, listener.port] = why
                 continue
             try:
@@ -69,14 +69,14 @@ class SctpPorts:
         return closed
 
     def _why_unable(self) -> str:
-        """Return what this kernel lacks; "" when it has everything."""
+        """Return why this kernel cannot forward SCTP, or "" if it can."""
         try:
             socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_SCTP).close()
         except OSError:
-            return "this kernel has no SCTP; modprobe sctp"
+            return "this kernel does not support SCTP; run modprobe sctp"
         follows = (self._conntrack / "nf_conntrack_sctp_timeout_established").exists()
         if not follows and (self._conntrack / "nf_conntrack_max").exists():
-            return "this kernel does not track connections of SCTP (CONFIG_NF_CT_PROTO_SCTP)"
+            return "this kernel has no conntrack support for SCTP (CONFIG_NF_CT_PROTO_SCTP)"
         return ""
 
 

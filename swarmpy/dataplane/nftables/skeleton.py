@@ -1,4 +1,7 @@
-"""Our table in the kernel before any service is in it. Pure."""
+"""The static part of the nftables table: its sets, maps and base chains. Pure.
+
+The names of tables, chains and sets persist in the kernel across upgrades and must not change.
+"""
 
 from __future__ import annotations
 
@@ -7,30 +10,30 @@ from dataclasses import dataclass
 from typing import Final
 
 TABLE: Final = "ip swarmpy"
-"""Ours alone."""
+"""Only SwarmPy writes to this table."""
 
 PUBLISHED_MARK: Final = 0x00100000
-"""Bit of the conntrack mark of connections to a published port: firewalls may let these pass."""
+"""Conntrack mark bit of connections to a published port. Firewalls can use it to accept them."""
 VIRTUAL_MARK: Final = 0x00200000
-"""Likewise, to a virtual address."""
+"""Conntrack mark bit of connections to a VIP."""
 FLOW_MARK: Final = 0x00400000
-"""Likewise, of `FLOWS` either way: found again when their endpoint has left."""
+"""Conntrack mark bit of `FLOWS` to either, used to find them when their endpoint is removed."""
 FLOWS: Final = "meta l4proto { udp, sctp }"
-"""What may come again from one port for long: `conntrack`."""
+"""Protocols whose clients may reuse one source port for a long time: see `conntrack`."""
 
 NODE_MARK: Final = 0x00800000
-"""Likewise, that go by the tunnel between nodes, with `NODE_BITS` to say to which one or from."""
+"""Conntrack mark bit of connections through the node tunnel. `NODE_BITS` identify the peer."""
 NODE_BITS: Final = 0x000FFFFF
 OURS_MARK: Final = 0x01000000
-"""Likewise, whose tasks see this node in place of the client."""
+"""Conntrack mark bit of connections whose source is translated to this node's address."""
 TUNNEL: Final = "swarmpy-nodes"
-"""The interface of this node's end of the tunnel: see `ways`."""
+"""The interface of the tunnel between nodes: see `tunnel_routes`."""
 
 DSTNAT: Final = -110
-"""Before Docker's and others' translation of destinations, at -100."""
+"""Before the DNAT of Docker and others, which has priority -100."""
 TRANSLATED: Final = -90
 SRCNAT: Final = 90
-"""Likewise of sources, at 100."""
+"""Before their SNAT, which has priority 100."""
 
 SETS: Final = {
     "map published": "type inet_proto . inet_service : verdict",
@@ -58,17 +61,19 @@ SETS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What holds for all rules."""
+    """Settings that apply to all rules."""
 
     published_address: str = ""
-    """The one address that published ports answer on; empty: every one of the machine."""
+    """The only address on which ports are published. Empty means all addresses of the host."""
     bridged: bool = True
-    """Frames between containers of one bridge pass the filter, so that answers are translated
-    back. Without, they are asked in our name."""
+    """Bridged frames pass through netfilter, so DNAT is reversed for replies within a bridge.
+
+    If False, VIP traffic is masqueraded instead.
+    """
 
 
 def skeleton(options: Options) -> list[str]:
-    """Return the commands that make the table, its sets and the chains that packets enter by."""
+    """Return the commands that create the table, its sets and its base chains."""
     lines = [f"add table {TABLE}"]
     lines += [f"add {name.replace(' ', f' {TABLE} ')} {{ {kind}; }}" for name, kind in SETS.items()]
     lines.append(f"add chain {TABLE} networks")
@@ -96,8 +101,8 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
             f"nat hook prerouting priority {DSTNAT}",
             [*to_virtual, to_external, in_our_name, f"{_local(options)} {to_published}"],
         ),
-        # The machine's own calls. Those to 127.0.0.1 would leave with that as their source: they
-        # are left to who listens there.
+        # Connections from the host itself. Those to 127.0.0.1 would leave with that source address,
+        # so they are left to the local listener.
         "output": (
             f"nat hook output priority {DSTNAT}",
             [
@@ -107,7 +112,7 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
             ],
         ),
         "postrouting": (f"nat hook postrouting priority {SRCNAT}", _in_our_name(options)),
-        # What comes to the machine itself at a virtual address has nobody to go to.
+        # A packet to a VIP that reaches the host itself has no endpoint.
         "input": (
             "filter hook input priority 0",
             [
@@ -116,14 +121,14 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
                 f"{refused} ip protocol != icmp reject",
             ],
         ),
-        # "Go there directly" would lead past the translation.
+        # An ICMP redirect would make the client bypass DNAT.
         "redirects": (
             "filter hook output priority 0",
             [f"icmp type redirect {_marked(VIRTUAL_MARK)} drop"],
         ),
         **_between_nodes(),
-        # Bridges accept the machine's own addresses as a source, for answers to hairpins: no
-        # container may begin with one.
+        # Bridges accept the host's addresses as a source, for hairpin replies. No container may
+        # open a connection with such an address.
         "spoofing": (
             "filter hook prerouting priority -150",
             ["ct state new iifname @bridges fib saddr type local drop"],
@@ -132,10 +137,10 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
 
 
 def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
-    """Return the chains for what keeps a client's address on its way to another node's task.
+    """Return the chains that preserve a client's address on the path to a remote task.
 
-    A container's is not known there, and what a task's own node asks would not come back by here:
-    they ask in our name.
+    Two kinds of client are masqueraded instead: containers, whose addresses the remote node does
+    not know, and the task's own node, whose replies would not return through this one.
     """
     here, both = f"ct mark & {NODE_MARK | PUBLISHED_MARK}", NODE_MARK | PUBLISHED_MARK
     way = f"meta mark set ct mark & {NODE_MARK | NODE_BITS}"
@@ -155,7 +160,7 @@ def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
         "to_nodes": (
             f"filter hook prerouting priority {TRANSLATED}",
             [
-                f"ct state != new ct mark & {NODE_MARK} == 0 accept",  # nearly all there are
+                f"ct state != new ct mark & {NODE_MARK} == 0 accept",  # nearly all packets
                 f"ct state new {from_client} ip saddr . ip daddr != @hairpin "
                 "ct mark set ip daddr map @to_nodes",
                 f"ct state new {here} == {both} {FLOWS} ct mark set ct mark | {FLOW_MARK}",
@@ -169,23 +174,23 @@ def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
             [
                 f'oifname != "{TUNNEL}" accept',
                 "tcp flags syn tcp option maxseg size set rt mtu",
-                "meta mark set 0",  # the tunnel's own packets go by others
+                "meta mark set 0",  # outer packets are routed normally
             ],
         ),
     }
 
 
 def _local(options: Options) -> str:
-    """Return what is true of packets to where ports are published."""
+    """Return the match for packets to an address on which ports are published."""
     own = options.published_address
     return f"ip daddr {own}" if own else "fib daddr type local"
 
 
 def _in_our_name(options: Options) -> list[str]:
-    """Return who must not see the client's address, because the answer would not come by here."""
+    """Return the masquerade rules, for replies that would otherwise bypass this node."""
     rules = [
         "ct status dnat ip saddr . ip daddr @hairpin masquerade",
-        "ct status dnat ip saddr @virtual_addresses masquerade",  # the machine itself asked
+        "ct status dnat ip saddr @virtual_addresses masquerade",  # sent by the host itself
         f"{_marked(OURS_MARK)} masquerade",
         f'{_marked(PUBLISHED_MARK)} ip daddr != @own oifname != "{TUNNEL}" masquerade',
     ]

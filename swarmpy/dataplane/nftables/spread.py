@@ -1,12 +1,13 @@
-"""The three things that lead to one of several tasks, in nft's own language. Pure.
+"""Generates the nft maps that load-balance VIPs, VIP ports and published ports. Pure.
 
-Each has a map of verdicts, which says how a slot is chosen, and maps of the slots. A new verdict
-has the kernel check all the others, so one verdict serves many numbers of tasks:
+Each of the three has a verdict map that selects how a slot is chosen, and maps from slots to
+endpoints. Adding a verdict makes the kernel revalidate all others, so one verdict serves a range of
+endpoint counts:
 
     one of 16 slots ─ empty? ─▶ one of 15 ─ empty? ─▶ ... ─▶ one of 1
 
-Every draw is fair to the slots that are filled, and with n tasks the one among n cannot miss.
-Source: rejection sampling; a rule whose lookup finds nothing is passed over.
+This is rejection sampling: a rule whose lookup misses is skipped. Each draw is uniform over the
+filled slots, and with n endpoints the draw among n always hits.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
 from swarmpy.dataplane.nftables.wanted import Hop
 
 DRAWS: Final = 16
-"""In one chain. Raised: verdicts change less often, and first packets take more lookups."""
+"""Draws per chain. More make verdicts change less often, but add lookups for first packets."""
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -34,22 +35,22 @@ V = TypeVar("V")
 
 @dataclass(frozen=True)
 class Spread(Generic[K, V]):
-    """One of the three: a K leads to some Vs."""
+    """One of the three load-balancing maps, from a key K to its endpoints V."""
 
     name: str
-    """Of its map of verdicts, and how those of its chains begin."""
+    """The name of its verdict map, and the prefix of its chain names."""
     key: Callable[[K], str]
-    """In that map."""
+    """Formats a key of the verdict map."""
     slots: Callable[[K], tuple[str, str]]
-    """The map of its slots, and how their keys begin."""
+    """Returns the name of the slot map and the prefix of its keys."""
     value: Callable[[V], str]
     rules: Callable[[Sequence[str]], Iterable[str]]
-    """Of a chain, from the expressions that each give a slot."""
+    """Builds a chain's rules from the expressions that each draw a slot."""
 
     def steps(
         self, old: Mapping[K, Sequence[V]], new: Mapping[K, Sequence[V]], moved: Iterable[K]
     ) -> Iterator[str]:
-        """Yield the commands that lead from `old` to `new`, which differ in `moved`."""
+        """Yield the commands that turn `old` into `new`, which differ in the `changed` keys."""
         gone, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
         ways: set[str] = set()
         for one in moved:
@@ -71,20 +72,20 @@ class Spread(Generic[K, V]):
 
 
 def _unlike(ours: Sequence[V], theirs: Sequence[V]) -> list[int]:
-    """Return the slots in which the others have something else, or nothing."""
+    """Return the slots of `these` in which `others` differs or has no entry."""
     both = enumerate(zip(ours, theirs, strict=False))
     return [*(slot for slot, (a, b) in both if a != b), *range(len(theirs), len(ours))]
 
 
 def _way(slots: Sized) -> str:
-    """Return how one of these is chosen, as the name of the chain that does it: "16", "client"."""
+    """Return the name of the chain that picks among these slots, such as "16" or "client"."""
     if slots and isinstance(slots, ByClient):
         return "client"
     return str(ceil(len(slots) / DRAWS) * DRAWS)
 
 
 def _some_ways(written: Mapping[K, Sized]) -> set[str]:
-    """Return ways for which there is a chain; one for each number of slots."""
+    """Return pickers whose chain is known to exist, checking one entry per slot count."""
     unlike = dict(zip(map(len, written.values()), written.values(), strict=True))
     return set(map(_way, unlike.values()))
 

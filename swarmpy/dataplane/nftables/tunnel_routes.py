@@ -1,11 +1,11 @@
-"""The way between nodes for what clients send, with the clients' own addresses.
+"""The VXLAN tunnel that carries client traffic between nodes with client addresses preserved.
 
 ```
-client ─▶ the node that was asked ══ VXLAN ══▶ the task's node ─▶ task
-client ◀─ the node that was asked ◀══ VXLAN ══ the task's node ◀─ task
+client ─▶ the entry node ══ VXLAN ══▶ the task's node ─▶ task
+client ◀─ the entry node ◀══ VXLAN ══ the task's node ◀─ task
 ```
 
-To each other node leads a table of routes of its own, for packets with its mark (`node_marks.py`).
+Each peer has its own routing table, selected by the packet mark (`node_marks.py`).
 The tunnels for task ports (`overlay/task_ports.py`) are built the same way.
 """
 
@@ -31,20 +31,20 @@ from swarmpy.dataplane.overlay.echo import echo
 from swarmpy.dataplane.overlay.namespace import inside, place_of
 
 END: Final = "169.254.83.83"
-"""The tunnel's, on every node: the kernel trusts no interface without an address."""
+"""The tunnel's address on every node. The kernel distrusts an interface without an address."""
 MTU_BYTES: Final = 1500
-"""Where no interface says another one."""
+"""Used if no interface has the node's address."""
 INVERTED: Final = 0x2
 """FIB_RULE_INVERT of linux/fib_rules.h."""
 
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """One VXLAN device between nodes, and the routing rules that lead into it."""
+    """One VXLAN device between nodes, and the routing rules that select it."""
 
     interface: str
     vxlan_id: int
-    """Those of networks begin at 4097."""
+    """The VXLAN ids of networks start at 4097."""
     mark: int
     """The bit that is set in the marks of its packets."""
     priority: int
@@ -56,7 +56,9 @@ CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 8300)
 
 
 class Ways:
-    """Used by one thread. Every method may raise Unavailable."""
+    """Manages one tunnel device and its routes. Used by one thread; methods may raise
+    Unavailable.
+    """
 
     def __init__(
         self,
@@ -76,12 +78,13 @@ class Ways:
         self._netlink = IPRoute()
 
     def close(self) -> None:
-        """Leave everything as it is."""
+        """Close the netlink socket. The device and routes stay."""
         self._netlink.close()
 
     def open(self) -> int:
-        """Have this end of the tunnel; return the number of its interface. What an earlier daemon
-        made of it stays, unless the node had another address then.
+        """Create the tunnel device if necessary, and return its interface index.
+
+        A device left by an earlier daemon is reused, unless the node's address has changed.
         """
         if (index := self._tunnel()) and self._has_own_address(index):
             return index
@@ -115,10 +118,11 @@ class Ways:
     def lead_to(
         self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
     ) -> None:
-        """Have a way to exactly these, whatever others removed. Frames for a node go to its entry
-        in `data_addresses`, by default to its own address.
+        """Install routes to exactly these nodes, restoring any that were removed externally.
 
-        Without any there are no rules: the first one makes each packet's way longer to find.
+        Frames for a node go to its entry in `data_addresses`, by default to its own address.
+        Without nodes, all routing rules are removed, because even one slows down every route
+        lookup.
         """
         index = self.open()
         ends = {node: (data_addresses or {}).get(node, node) for node in nodes}
@@ -128,7 +132,7 @@ class Ways:
                 self._forget(index, node, there[node])
             for node, end in ends.items():
                 if there.get(node) != mac_of(end):
-                    # Half of it may be there.
+                    # Some of its entries may still exist.
                     self._forget(index, node, there.get(node, mac_of(end)))
                     self._lead_to(index, node, end)
             if nodes:
@@ -137,24 +141,24 @@ class Ways:
                 self._remove_rules()
 
     def remove(self) -> None:
-        """Leave nothing."""
+        """Remove the routing rules and the device."""
         with refusals():
             self._remove_rules()
             if index := self._tunnel():
                 self._netlink.link("del", index=index)
 
     def _tunnel(self) -> int:
-        """Return the number of its interface; 0 without."""
+        """Return the device's interface index, or 0 if it does not exist."""
         return next(iter(self._netlink.link_lookup(ifname=self._device.interface)), 0)
 
     def _has_own_address(self, index: int) -> bool:
-        """Return whether the interface was made for this address, which its MAC is derived from."""
+        """Return whether the interface was created for this address, judging by its MAC address."""
         with refusals():
             links = self._netlink.get_links(index)
         return any(link.get_attr("IFLA_ADDRESS") == mac_of(self._address) for link in links)
 
     def _spare_others(self) -> None:
-        """Let packets without a mark of ours pass the rules at once."""
+        """Add the rules that let unmarked packets skip the per-node rules."""
         there = self._priorities()
         if self._beyond not in there:
             self._netlink.rule("add", priority=self._beyond, action="FR_ACT_NOP")
@@ -174,7 +178,7 @@ class Ways:
             self._netlink.rule("del", priority=priority)
 
     def _priorities(self) -> list[int]:
-        """Return those of our rules that are there."""
+        """Return the priorities of this tunnel's installed routing rules."""
         rules = self._netlink.get_rules(family=socket.AF_INET)
         held = [rule.get_attr("FRA_PRIORITY") for rule in rules]
         return [one for one in held if one in {self._sparing, self._leading, self._beyond}]
@@ -220,13 +224,16 @@ class Ways:
         return mark_of(node, self._device.mark)
 
     def _rule(self, mark: int) -> Mapping[str, int]:
-        """Return the rule for a node: the kernel removes one that is described as it was added."""
+        """Return the routing rule for a node. Deleting it requires the same attributes."""
         mask = self._device.mark | NODE_BITS
         return {"priority": self._leading, "table": mark, "fwmark": mark, "fwmask": mask}
 
 
 def try_nodes(nodes: Collection[str]) -> dict[str, float | None]:
-    """Return how long each takes to answer a packet of full size, in seconds. Raises as `Ways`."""
+    """Return each node's round-trip time in seconds for a full-size packet, or None.
+
+    Raises Unavailable or OSError.
+    """
     with refusals(), IPRoute() as netlink:
         mtu = next((link.get_attr("IFLA_MTU") for link in netlink.get_links(ifname=TUNNEL)), 0)
     took = echo({node: mark_of(node) for node in nodes}, mtu) if mtu else {}

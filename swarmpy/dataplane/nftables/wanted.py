@@ -1,4 +1,4 @@
-"""What the kernel is to do for a routing table, whichever part of it does that. Pure."""
+"""Converts a routing table to the desired kernel state, for both nftables and IPVS. Pure."""
 
 from __future__ import annotations
 
@@ -13,39 +13,39 @@ from swarmpy.pb.dispatcher_pb2 import Guard
 
 @dataclass(frozen=True, slots=True, order=True)
 class Hop:
-    """Where a connection to a published port is sent."""
+    """The DNAT target of a connection to a published port."""
 
     address: str
     port: int
     is_own: bool
-    """The address is a task's on this node: the answer comes back this way by itself."""
+    """The address is a local task's, so replies pass through this node without SNAT."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What the kernel is to do. A port that nobody stands behind is not in it."""
+    """The desired kernel state. Ports without endpoints are omitted."""
 
     published: Mapping[Listener, tuple[Hop, ...]] = field(default_factory=dict)
     virtual: Mapping[Virtual, tuple[str, ...]] = field(default_factory=dict)
     own: frozenset[str] = frozenset()
     """Addresses of this node's tasks."""
     ports: Mapping[VirtualPort, tuple[tuple[str, int], ...]] = field(default_factory=dict)
-    """Of virtual addresses that lead nowhere else, and of `external`."""
+    """The ports of VIPs that declare ports, and of `external` addresses."""
     external: frozenset[str] = frozenset()
-    """Addresses at which some ports are published, and others are not."""
+    """External addresses, on which only specific ports are published."""
     guards: tuple[Guard, ...] = ()
-    """Kept in a table of their own."""
+    """Compiled network policies, which have their own table."""
     snat: frozenset[Listener] = frozenset()
-    """Whose tasks see this node in place of the client."""
+    """Listeners whose tasks see this node's address instead of the client's."""
     nodes: frozenset[str] = frozenset()
-    """Addresses of others that may send what clients ask with the clients' own addresses."""
+    """Addresses of the nodes that may tunnel client traffic to this one."""
     answering: frozenset[str] = frozenset()
-    """Those of them that get it so from here."""
+    """The subset of `nodes` that this node can reach through the tunnel."""
 
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """What leads to others than before: flows may still go where it led then."""
+    """The entries whose endpoints have changed. Existing flows may still use the old ones."""
 
     virtual: frozenset[Virtual] = frozenset()
     ports: frozenset[VirtualPort] = frozenset()
@@ -60,7 +60,7 @@ class Moved:
 
 
 def moved(old: Rules, new: Rules) -> Moved:
-    """Return what leads to others than before."""
+    """Return the entries whose endpoints differ."""
     return Moved(
         frozenset(changed_keys(old.virtual, new.virtual)),
         frozenset(changed_keys(old.ports, new.ports)),
@@ -69,10 +69,10 @@ def moved(old: Rules, new: Rules) -> Moved:
 
 
 class RulesOf:
-    """The rules for one table after the other, whose hosts are addresses.
+    """Builds the rules for successive routing tables whose hosts are IP addresses.
 
-    A port behind which nobody stands at an IPv4 address is left to whoever listens on it; so are
-    those of IPv6, and those whose tasks are told who asks.
+    Some ports are left to the mesh router: those without an IPv4 endpoint, those on an IPv6
+    address, and those that use the PROXY protocol.
     """
 
     def __init__(self) -> None:
@@ -85,7 +85,7 @@ class RulesOf:
         nodes: frozenset[str] = frozenset(),
         answering: frozenset[str] = frozenset(),
     ) -> Rules:
-        """Return them; `nodes` and `answering` are as in `Rules`."""
+        """Return the rules for a table. `nodes` and `reachable` are as in `Rules`."""
         hops = self._hops.of(table.endpoints, table.by_client, table.proxy_protocol)
         external = [one for one in hops if one.address]
         ports = ((VirtualPort(o.address, replace(o, address="")), ways(hops[o])) for o in external)
@@ -103,7 +103,7 @@ class RulesOf:
 
 
 def ways(hops: tuple[Hop, ...]) -> tuple[tuple[str, int], ...]:
-    """Return where they lead, spread as they are."""
+    """Return the address and port of each hop, preserving weights and session affinity."""
     leads = ((hop.address, hop.port) for hop in hops)
     return ByClient(leads) if isinstance(hops, ByClient) else tuple(leads)
 
@@ -118,7 +118,7 @@ def _hops(
     if not hops or listener in proxied or ":" in listener.address:
         return None
     if listener in sticky:
-        tasks = dict(hops)  # other nodes have other hops for the same tasks
+        tasks = dict(hops)  # hash by task id, because each node has different hops for a task
         return by_client(tasks, tasks.get)
     return tuple(sorted(hop for hop, _ in hops))
 

@@ -1,1 +1,1 @@
-"""Networks that reach over nodes: a bridge and a VXLAN device for each that has a task here."""
+"""Overlay networks: a bridge and a VXLAN device for each network that has a local task."""

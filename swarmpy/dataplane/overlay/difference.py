@@ -1,8 +1,8 @@
-"""What to make, mend and remove, given what is there and what is wanted. Pure.
+"""Computes the steps from an overlay's installed state to its desired state. Pure.
 
-Of one network there are two interfaces: a bridge, and a VXLAN device plugged into it. For each
-address of another node's there are three entries: the bridge answers who has it (neighbour), and
-sends its frames to the VXLAN device (forwarding), which sends them to its node (tunnel).
+Each network has two interfaces: a bridge, and a VXLAN device attached to it. Each remote address
+has three entries: a neighbour entry from which the bridge answers ARP, a bridge FDB entry that
+selects the VXLAN device (`forwarding`), and a VXLAN FDB entry that selects the node (`tunnels`).
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from swarmpy.core.network.dual_stack import twin_in
 from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 
 VXLAN_PORT = 7948
-"""UDP, between all nodes. The usual 4789 is Docker Swarm's."""
+"""UDP, between all nodes. The standard port 4789 is used by Docker Swarm."""
 OVERHEAD_BYTES = 50
-"""Of VXLAN over IPv4: IP 20, UDP 8, VXLAN 8, and the Ethernet header within 14 (RFC 7348)."""
+"""VXLAN over IPv4: IP 20, UDP 8, VXLAN 8, and the inner Ethernet header 14 (RFC 7348)."""
 
 OWNERS = "swarmpy:"
-"""What the alias of every node's interfaces begins with."""
+"""Prefix of the interface alias that records which node owns an interface."""
 INTERNAL_GROUP = 0x5350
-"""The group of interfaces that bridges of internal networks are in, which `isolation` names."""
+"""The interface group of internal networks' bridges, which `isolation` matches on."""
 
 
 def bridge_name(vxlan_id: int) -> str:
-    """Return the name of an overlay's bridge: the same on every node."""
+    """Return the name of an overlay's bridge, which is the same on every node."""
     return f"swb{vxlan_id}"
 
 
@@ -38,14 +38,14 @@ def vxlan_name(vxlan_id: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """One overlay, with all that depends on this machine filled in."""
+    """The desired state of one overlay, with the host-specific values filled in."""
 
     network_id: str
     vxlan_id: int
     gateway: str
     mtu_bytes: int
     local: str
-    """Address of this node that frames leave from."""
+    """This node's source address for VXLAN packets."""
     peers: Mapping[str, str] = field(default_factory=dict)
     is_encrypted: bool = False
     ipv6_subnet: str = ""
@@ -61,7 +61,7 @@ class Wanted:
         return frozenset({self.gateway, f"{self.ipv6_of(address)}/{bits}"})
 
     def ipv6_of(self, address: str) -> str:
-        """Return the IPv6 address of a task; "" without."""
+        """Return a task's IPv6 address, or "" if the network has no IPv6."""
         if not self.ipv6_subnet:
             return ""
         return twin_in(address, str(IPv4Interface(self.gateway).network), self.ipv6_subnet)
@@ -69,31 +69,31 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """One interface, as it is."""
+    """The observed state of one interface."""
 
     name: str
     kind: str
     owner: str
-    """The alias that says whose it is; empty without."""
+    """The alias that records its owner, or empty."""
     mtu_bytes: int
     is_up: bool
     is_internal: bool = False
     master: str = ""
     addresses: frozenset[str] = frozenset()
     is_quiet: bool = False
-    """A port of a bridge that floods nothing, learns nothing and lets the bridge answer."""
+    """A bridge port with flooding and learning disabled, and neighbour suppression enabled."""
     vxlan: tuple[int, str, int, bool] = (0, "", 0, False)
-    """VXLAN id, local address and port, and whether its frames go by the tunnel."""
+    """VXLAN id, local address, port, and whether it sends through the encrypted tunnel."""
 
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """What is there of one VXLAN id."""
+    """The observed interfaces and entries for one VXLAN id."""
 
     bridge: Link | None = None
     vxlan: Link | None = None
     neighbours: Mapping[str, str] = field(default_factory=dict)
-    """Address -> MAC address; of IPv6, too."""
+    """IPv4 or IPv6 address -> MAC address."""
     forwarding: frozenset[str] = frozenset()
     tunnels: Mapping[str, str] = field(default_factory=dict)
     """MAC address -> address of the node."""
@@ -137,7 +137,7 @@ class RemovePeer:
     vxlan_id: int
     address: str = ""
     mac: str = ""
-    """Of entries whose address nobody knows any more."""
+    """Identifies the FDB entries, even if their IP address is no longer known."""
 
 
 Action: TypeAlias = (
@@ -146,18 +146,18 @@ Action: TypeAlias = (
 
 
 def owner_of(node_id: str, network_id: str) -> str:
-    """Return the alias of this node's interfaces of a network."""
+    """Return the alias of this node's interfaces for a network."""
     return f"{OWNERS}{node_id}:{network_id}"
 
 
 def network_of(owner: str, node_id: str) -> str:
-    """Return the network whose this interface is; "" when it is not this node's."""
+    """Return the network id in an interface alias, or "" if this node does not own it."""
     prefix = owner_of(node_id, "")
     return owner.removeprefix(prefix) if owner.startswith(prefix) else ""
 
 
 def bridges_of(there: Iterable[Installed]) -> list[str]:
-    """Return the bridges that are networks', whichever node's of this machine."""
+    """Return the overlay bridges of all nodes on this host."""
     bridges = [one.bridge for one in there if one.bridge is not None]
     return sorted(one.name for one in bridges if one.owner.startswith(OWNERS))
 
@@ -165,7 +165,7 @@ def bridges_of(there: Iterable[Installed]) -> list[str]:
 def as_found(
     vxlan_id: int, network_id: str, there: Installed, keys: Mapping[str, bytes]
 ) -> OverlayNetwork:
-    """Return the network that would have been installed as what is there."""
+    """Reconstruct a network from its installed state."""
     assert there.bridge is not None
     is_encrypted = there.vxlan is not None and there.vxlan.vxlan[-1]
     peers = {
@@ -191,7 +191,7 @@ def as_found(
 def leftovers(
     there: Mapping[int, Installed], wanted: Iterable[Wanted], node_id: str
 ) -> Iterator[RemoveLink]:
-    """Yield what removes this node's interfaces of networks that it is not to have."""
+    """Yield the steps that remove this node's interfaces for networks that it no longer needs."""
     kept = {one.vxlan_id: owner_of(node_id, one.network_id) for one in wanted}
     for vxlan_id, installed in there.items():
         for link in (installed.vxlan, installed.bridge):
@@ -204,8 +204,9 @@ def leftovers(
 
 
 def foreign(installed: Installed, wanted: Wanted, node_id: str) -> str:
-    """Return the interface of somebody else's that has a name that this network needs; "" for
-    none. A bridge that the engine made again after the machine started is ours.
+    """Return the name of a foreign interface that conflicts with this network, or "" if none.
+
+    A bridge that the engine recreated after a reboot is not foreign.
     """
     for link in (installed.bridge, installed.vxlan):
         if link is None or network_of(link.owner, node_id):
@@ -217,7 +218,7 @@ def foreign(installed: Installed, wanted: Wanted, node_id: str) -> str:
 
 
 def difference(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:
-    """Yield the steps that make one network as it is wanted, in order."""
+    """Yield, in order, the steps that bring one network to its desired state."""
     yield from _bridge_steps(installed, wanted, node_id)
     is_new = False
     for step in _vxlan_steps(installed, wanted, node_id):
@@ -227,7 +228,7 @@ def difference(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[A
 
 
 def moves(before: Mapping[str, str], wanted: Wanted) -> Iterator[Action]:
-    """Yield the steps for a network that is as it is wanted, but for having these peers."""
+    """Yield the steps for a network that differs from its desired state only in its peers."""
     for address in changed_keys(before, wanted.peers):
         ipv6 = wanted.ipv6_of(address)
         if address in wanted.peers:

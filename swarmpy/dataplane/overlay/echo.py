@@ -1,4 +1,4 @@
-"""Asks machines for an answer to a packet that is as large as the way should let through."""
+"""Sends full-size ICMP echo requests, to check that a path carries packets of its MTU."""
 
 from __future__ import annotations
 
@@ -15,15 +15,16 @@ HEAD: Final = struct.Struct(">BBHHH")
 ECHO_REQUEST, ECHO_REPLY = 8, 0
 ECHO_REQUEST_6, ECHO_REPLY_6 = 128, 129
 HEAD_BYTES, HEAD_BYTES_6 = 20, 40
-"""Of IP. A raw socket gives IPv4's with each packet, and none of IPv6's."""
+"""IP header sizes. A raw socket returns the IPv4 header with each packet, but not the IPv6 one."""
 
 
 def echo(addresses: Mapping[str, int], mtu_bytes: int) -> dict[str, float]:
-    """Return how long each takes to answer, in seconds; who does not within one is left out.
-    Blocks. All addresses are of one family, and stand for the mark of packets to them; 0 is none.
+    """Return the round-trip time in seconds of each address that replies within a second.
+
+    `addresses` maps addresses of one family to their packet mark, or to 0 for none. Blocks.
 
     Raises:
-        OSError: this process may not.
+        OSError: permission is denied.
     """
     is_ipv6 = any(":" in one for one in addresses)
     family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
@@ -52,7 +53,7 @@ def echo(addresses: Mapping[str, int], mtu_bytes: int) -> dict[str, float]:
 def _request(is_ipv6: bool, number: int, mtu_bytes: int) -> bytes:
     filled = bytes(mtu_bytes - HEAD.size - (HEAD_BYTES_6 if is_ipv6 else HEAD_BYTES))
     kind = ECHO_REQUEST_6 if is_ipv6 else ECHO_REQUEST
-    total = (kind << 8) + number  # all else is 0
+    total = (kind << 8) + number  # all other fields are 0
     checksum = ~((total & 0xFFFF) + (total >> 16)) & 0xFFFF
     return HEAD.pack(kind, 0, checksum, number, 0) + filled
 

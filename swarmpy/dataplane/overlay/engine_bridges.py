@@ -1,4 +1,4 @@
-"""`seams.Overlay` of a node that makes none: every network is a bridge of its engine's own."""
+"""The `Overlay` implementation for nodes without overlays: each network is an engine bridge."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 
 
 class EngineBridges:
-    """For nodes that share an engine on one machine, and for those that can make no overlay."""
+    """For nodes that share an engine on one host, and for nodes that cannot create overlays."""
 
     def __init__(self, unable: str = "") -> None:
         self._unable = unable

@@ -1,6 +1,7 @@
-"""The entries of an overlay's bridge and VXLAN device: three for each address of another node.
+"""Reads and encodes an overlay's neighbour and FDB entries: three for each remote address.
 
-There are tens of thousands, too many for pyroute2.  Source: rtnetlink(7), linux/neighbour.h.
+There can be tens of thousands, which is too many for pyroute2.
+Source: rtnetlink(7), linux/neighbour.h.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _DESTINATION, _MAC, _MASTER = 1, 2, 9
 
 
 class Entries(NamedTuple):
-    """Of one interface; as in `Installed`."""
+    """The entries of one interface, as in `InstalledOverlay`."""
 
     neighbours: dict[str, str]
     forwarding: set[str]
@@ -39,7 +40,7 @@ class Entries(NamedTuple):
 
 
 def read(netlink: Netlink, into: Mapping[int, Entries]) -> None:
-    """Fill in the entries of the interfaces with some numbers. Raises OSError."""
+    """Fill in the entries of the interfaces in `into`, keyed by index. Raises OSError."""
     for asked in (socket.AF_UNSPEC, socket.AF_BRIDGE):
         for body in netlink.listed(Message(RTM_GETNEIGH, 0, _HEADER.pack(asked, 0, 0, 0))):
             _, index, state, _ = _HEADER.unpack_from(body)
@@ -56,10 +57,10 @@ def read(netlink: Netlink, into: Mapping[int, Entries]) -> None:
 
 
 def additions(peer: AddPeer, bridge: int, vxlan: int) -> Iterator[Message]:
-    """Yield what leads to a peer by the interfaces of these numbers.
+    """Yield the messages that add a peer's entries to the interfaces with these indexes.
 
-    The bridge's own entry is not `PERMANENT`: that would say that the address is the bridge's,
-    which then swallows the frames.
+    The bridge's FDB entry is not `PERMANENT`. That would mark the address as local, and the bridge
+    would consume the frames.
     """
     mac = _mac(mac_of(peer.address))
     for body in (
@@ -71,7 +72,7 @@ def additions(peer: AddPeer, bridge: int, vxlan: int) -> Iterator[Message]:
 
 
 def removals(peer: RemovePeer, bridge: int, vxlan: int) -> Iterator[Message]:
-    """Yield what takes that away."""
+    """Yield the messages that remove a peer's entries."""
     if peer.address:
         yield Message(RTM_DELNEIGH, 0, _neighbour(bridge, peer.address))
     for whose in (NTF_SELF, NTF_MASTER):

@@ -1,11 +1,13 @@
-"""Keeps networks apart, and internal ones from everything else, whatever rules the engine has.
+"""Isolates networks from each other, and internal networks from everything else.
+
+It does not rely on the engine's rules.
 
 ```
-forwarded ─▶ within one bridge? it passes ─▶ to a published port? it passes
-          ─▶ from one network's bridge to another's, or by an internal one's? it is dropped
+forwarded ─▶ within one bridge? accept ─▶ to a published port? accept
+          ─▶ between two networks' bridges, or to or from an internal one? drop
 ```
 
-Frames within a bridge come here, too (`br_netfilter`), and are done after the first rule.
+Frames within a bridge also pass through here (`br_netfilter`), and match the first rule.
 """
 
 from __future__ import annotations
@@ -30,8 +32,8 @@ EXCEPTIONS: Final[Mapping[str, Sequence[str]]] = {
     "ip": (f"ct mark & {PUBLISHED_MARK} == {PUBLISHED_MARK} accept",),
     "ip6": (),
 }
-"""By family. Each has a table of its own: one of both would have the kernel track connections of
-IPv6, which costs every packet, and nothing of ours marks these.
+"""By family. Each family has its own table, because an `inet` table would enable conntrack for
+IPv6. That costs time on every packet, and no IPv6 connection is ever marked.
 """
 
 
@@ -40,7 +42,7 @@ def table_of(family: str) -> str:
 
 
 def isolation(family: str, bridges: Collection[str]) -> str:
-    """Return the commands that keep these bridges apart; without any, there is no table. Pure."""
+    """Return the commands that isolate these bridges, or delete the table if none. Pure."""
     table = table_of(family)
     lines = [f"add table {table}", f"delete table {table}"]
     if bridges:
@@ -66,7 +68,7 @@ def _set(elements: Iterable[str]) -> str:
 
 
 class Isolation:
-    """For one thread at a time. It blocks."""
+    """Maintains the isolation tables. Calls block; only one thread may use it at a time."""
 
     def __init__(self, netns: str | None = None) -> None:
         self._netns = netns
@@ -74,9 +76,9 @@ class Isolation:
         self._fault = ""
 
     def keep(self, bridges: Collection[str], *, look: bool) -> None:
-        """Keep these bridges apart, and no others. `look`: put back what somebody changed.
+        """Isolate exactly these bridges. With `repair`, also undo external changes.
 
-        What this node cannot do is logged, once: then there are the engine's rules alone.
+        A failure is logged once, and only the engine's rules apply then.
         """
         fault = ""
         try:
@@ -103,14 +105,14 @@ class Isolation:
 
 
 def isolation_fault(netns: str | None = None) -> str:
-    """Return why this machine's kernel does not take these rules; "" when it does. Blocks."""
+    """Return why the kernel rejects the isolation rules, or "" if it accepts them. Blocks."""
     try:
         with inside(netns):
             nft = Libnftables()
         for family in EXCEPTIONS:
             table = table_of(family)
             trial = f"{isolation(family, ['trial'])}delete table {table}\n"
-            nft.run(trial.replace(table, f"{table}-trial"))  # in one step: it never is there
+            nft.run(trial.replace(table, f"{table}-trial"))  # one transaction, so it never exists
     except (Unavailable, OSError) as error:
         return str(error)
     return ""

@@ -1,4 +1,4 @@
-"""Reads and changes the kernel's interfaces and entries, by netlink."""
+"""Reads and changes overlay interfaces, neighbour entries and FDB entries through netlink."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from swarmpy.dataplane.overlay.namespace import inside, place_of
 
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
 NO_DUPLICATES = 0x02
-"""IFA_F_NODAD: every node has it, and none is to ask whether others do."""
+"""IFA_F_NODAD: every node has the gateway address, so duplicate address detection is disabled."""
 TTL = 64
 QUIET = {
     "neigh_suppress": 1,
@@ -52,11 +52,12 @@ GONE = frozenset({errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL})
 
 
 class Kernel:
-    """Blocks. NetlinkError or OSError tells of what the kernel refuses."""
+    """All calls block, and raise NetlinkError or OSError if the kernel rejects a request."""
 
     def __init__(self, node_id: str, tunnel: str, netns: str | None = None) -> None:
-        """`netns` is another network namespace than this thread's, by name; `tunnel` the one
-        that frames of encrypted networks leave from.
+        """`netns` names the network namespace to use instead of this thread's.
+
+        `tunnel` names the namespace from which encrypted networks send their frames.
         """
         self._node_id = node_id
         self._netns = netns
@@ -76,20 +77,18 @@ class Kernel:
     # Reading
 
     def mtu_of(self, address: str) -> int | None:
-        """Return the MTU of the interface that has an address; None when none has."""
+        """Return the MTU of the interface that has an address, or None if there is none."""
         return mtu_of(self._route, address)
 
     def hidden_by(self, gateway: str) -> str:
-        """Return the first address of this machine's own that a network with this gateway has; ""
-        when there is none.
-        """
+        """Return the first host address that lies in this gateway's subnet, or "" if none."""
         subnet = IPv4Interface(gateway).network
         held = (one.get_attr("IFA_LOCAL") for one in self._route.get_addr(family=socket.AF_INET))
         own = (one for one in held if one != gateway.partition("/")[0])
         return next((one for one in own if IPv4Address(one) in subnet), "")
 
     def installed(self) -> dict[int, Installed]:
-        """Return what is there with our names, by VXLAN id."""
+        """Return the state of the interfaces with overlay names, by VXLAN id."""
         messages = list(self._route.get_links())
         names = {one["index"]: str(one.get_attr("IFLA_IFNAME")) for one in messages}
         links: dict[int, dict[str, tuple[int, Link]]] = {}
@@ -141,7 +140,7 @@ class Kernel:
     # Changing
 
     def do(self, action: Action) -> None:
-        """Take one step; to take it again does no harm."""
+        """Apply one step. Steps are idempotent."""
         if not isinstance(action, AddPeer | RemovePeer):
             self._pairs.clear()
         match action:
@@ -167,14 +166,14 @@ class Kernel:
                 self._quick.do(entries.removals(action, *self._pair(vxlan_id)), may_be_gone=True)
 
     def _pair(self, vxlan_id: int) -> tuple[int, int]:
-        """Return the numbers of an overlay's bridge and VXLAN device."""
+        """Return the interface indexes of an overlay's bridge and VXLAN device."""
         if vxlan_id not in self._pairs:
             bridge, vxlan = bridge_name(vxlan_id), vxlan_name(vxlan_id)
             self._pairs[vxlan_id] = self._index(bridge), self._index(vxlan)
         return self._pairs[vxlan_id]
 
     def _mac(self, wanted: Wanted) -> str:
-        """Return a MAC address of this node's alone, which no container has."""
+        """Return a MAC address that is unique to this node and that no container uses."""
         name = f"{self._node_id}/{wanted.network_id}"
         return ":".join(f"{byte:02x}" for byte in (0x06, *sha256(name.encode()).digest()[:5]))
 
@@ -216,7 +215,7 @@ class Kernel:
         if not wanted.is_encrypted:
             self._route.link("add", **request)
             return
-        # It sends and hears where it is made, and is here all the same.
+        # The device lives here, but sends and receives in the namespace where it is created.
         with place_of(self._netns).open() as here, inside(self._tunnel), IPRoute() as route:
             route.link("add", net_ns_fd=here.fileno(), **request)
 
@@ -229,12 +228,12 @@ class Kernel:
             mtu=wanted.mtu_bytes,
             master=self._index(bridge_name(wanted.vxlan_id)),
         )
-        # Quiet before it is up: not one frame is to be flooded.
+        # Disable flooding before the link is up, so that no frame is ever flooded.
         self._route.brport("set", index=index, **QUIET)
         self._route.link("set", index=index, state="up")
 
     def _index(self, name: str) -> int:
-        """Return an interface's number; 0 when there is none."""
+        """Return an interface's index, or 0 if it does not exist."""
         return next(iter(self._route.link_lookup(ifname=name)), 0)
 
 

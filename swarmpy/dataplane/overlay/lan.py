@@ -1,4 +1,4 @@
-"""Tells which subnets this machine has ways to without the swarm."""
+"""Lists the subnets that the host has routes to, apart from the swarm's own networks."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 log = structlog.get_logger()
 
 WIDE_BITS: Final = 12
-"""Of the prefix: a way to more than this says of no single host where it is, as a default route.
+"""Routes with a shorter prefix are ignored, like a default route: they locate no specific host.
 
-Raised: less of a large LAN is kept free. Lowered: who has a VPN that takes 10.0.0.0/8 is left
-without subnets.
+A higher value reserves less of a large LAN. A lower one leaves no free subnets on a host whose VPN
+routes 10.0.0.0/8.
 """
 SUBNETS_MAX: Final = 256
-"""The widest are told; a machine that speaks BGP may have a million."""
+"""Only the widest subnets are reported. A host that runs BGP may have a million routes."""
 TABLE_MAIN: Final = 254
 UNICAST: Final = 1
 ENGINE_BRIDGE: Final = re.compile(r"br-[0-9a-f]{12}")
 
 
 def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
-    """Return them; `netns` is another network namespace than this thread's, by name. Blocks."""
+    """Return the host's subnets. `netns` names a namespace other than this thread's. Blocks."""
     if sys.platform != "linux":
         return []
     try:
@@ -61,7 +61,7 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
 
 
 def read_interface_networks() -> list[IPv4Network | IPv6Network]:
-    """Return the subnets that this machine's interfaces are directly attached to. Blocks."""
+    """Return the subnets that this host's interfaces are directly attached to. Blocks."""
     if sys.platform != "linux":
         return []
     try:
@@ -74,16 +74,16 @@ def read_interface_networks() -> list[IPv4Network | IPv6Network]:
 
 
 def _own(message: Any) -> str:
-    """Return an interface's address: what IPv4 calls its address is the other end's, if any."""
+    """Return an interface's local address. For IPv4, IFA_ADDRESS is the peer's, if it has one."""
     return str(message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS"))
 
 
 def subnets_of(
     addresses: Collection[tuple[str, str]], routes: Collection[tuple[str, str]]
 ) -> list[NodeSubnet]:
-    """Return what they come to, the widest first, none within another.
+    """Return the subnets of these addresses and routes, widest first, without nested ones.
 
-    Both are (interface, CIDR). What leads to the swarm's own networks is left out.
+    Both are (interface, CIDR). The interfaces of the swarm's own networks are omitted.
     """
     ours = {name for name, address in addresses if _is_ours(name, address)}
     ways = [(ip_network(address.partition("/")[0]), name) for name, address in addresses]
@@ -98,8 +98,10 @@ def subnets_of(
 
 
 def _is_ours(interface: str, address: str) -> bool:
-    """Say whether a bridge is of a network of the swarm's: one that the engine made has our
-    gateway, which is not where an engine puts it.
+    """Return whether a bridge belongs to a swarm network.
+
+    An engine bridge is recognized by SwarmPy's gateway address, which differs from the engine's
+    default.
     """
     if interface.startswith("swb"):
         return True

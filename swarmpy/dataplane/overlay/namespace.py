@@ -1,4 +1,6 @@
-"""Makes network namespaces, and lets one thread work in another one for a moment. Nothing forks."""
+"""Creates network namespaces, and moves the current thread into one temporarily, without
+forking.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +17,17 @@ MS_BIND: Final = 4096
 MNT_DETACH: Final = 2
 HERE: Final = Path("/proc/thread-self/ns/net")
 DIRECTORY: Final = Path("/run/netns")
-"""Where `ip netns` keeps them, by name."""
+"""Where `ip netns` stores named namespaces."""
 
 
 @contextlib.contextmanager
 def inside(name: str | Path | None) -> Iterator[None]:
-    """Be in the namespace of a name, or of a file's path, or stay where this thread is. Sockets
-    that are made here stay there.
+    """Enter a namespace, given by name or path, for the block. None stays in the current one.
+
+    Sockets created in the block remain in that namespace.
 
     Raises:
-        OSError: there is none, or this process may not.
+        OSError: the namespace does not exist, or permission is denied.
     """
     if name is None:
         yield
@@ -35,12 +38,12 @@ def inside(name: str | Path | None) -> Iterator[None]:
 
 
 def place_of(name: str | None) -> Path:
-    """Return the file that is a namespace: by name, or this thread's."""
+    """Return the file of a named namespace, or of this thread's namespace for None."""
     return HERE if name is None else DIRECTORY / name
 
 
 def exists(name: str) -> bool:
-    """Say whether there is such a namespace, and not only a file that was one."""
+    """Return whether the namespace exists. A leftover file does not count."""
     try:
         with inside(name):
             return True
@@ -49,10 +52,10 @@ def exists(name: str) -> bool:
 
 
 def create(name: str) -> None:
-    """Make a namespace as `ip netns add` does: it stays until somebody removes it.
+    """Create a persistent namespace, as `ip netns add` does.
 
     Raises:
-        OSError: this process may not.
+        OSError: permission is denied.
     """
     DIRECTORY.mkdir(exist_ok=True)
     place = DIRECTORY / name
@@ -63,10 +66,10 @@ def create(name: str) -> None:
 
 
 def unnamed() -> int:
-    """Return a descriptor of a new namespace, which ends with it and with the sockets in it.
+    """Return the descriptor of a new namespace, which lives until it and its sockets are closed.
 
     Raises:
-        OSError: this process may not.
+        OSError: permission is denied.
     """
     with _back_again():
         libc("unshare", CLONE_NEWNET)
@@ -74,7 +77,7 @@ def unnamed() -> int:
 
 
 def remove(name: str) -> None:
-    """Forget a namespace; what is in it goes with it. None there: nothing happens."""
+    """Delete a namespace and everything in it. Does nothing if it does not exist."""
     place = DIRECTORY / name
     with contextlib.suppress(OSError):
         libc("umount2", bytes(place), MNT_DETACH)

@@ -1,4 +1,4 @@
-"""Asks the kernel what interfaces it can make: makes one, and removes it at once."""
+"""Checks which interface types the kernel supports, by creating and deleting one."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from swarmpy.dataplane.overlay.namespace import inside
 
 
 def vxlan_fault(netns: str | None = None) -> str:
-    """Return why this machine's kernel makes no VXLAN device; "" when it does. Blocks."""
-    # Without a UDP port of its own until it is up, so it is in nobody's way.
+    """Return why the kernel cannot create a VXLAN device, or "" if it can. Blocks."""
+    # The device binds its UDP port only when it is up, so it conflicts with nothing.
     return link_fault("vxlan", netns, vxlan_id=os.getpid(), vxlan_port=1)
 
 
 def link_fault(kind: str, netns: str | None = None, **options: Any) -> str:
-    """Return why this machine's kernel makes no such interface; "" when it does. Blocks."""
+    """Return why the kernel cannot create this type of interface, or "" if it can. Blocks."""
     name = f"swp{os.getpid()}"
     try:
         with inside(netns), IPRoute() as route:
@@ -27,6 +27,6 @@ def link_fault(kind: str, netns: str | None = None, **options: Any) -> str:
                 route.link("del", index=index)
     except NetlinkError as error:
         if error.code == errno.EOPNOTSUPP:
-            return f"the kernel has no {kind}: modprobe {kind}"
-        return f"the kernel makes no {kind} device: {error}"
+            return f"the kernel does not support {kind}; run modprobe {kind}"
+        return f"the kernel cannot create a {kind} device: {error}"
     return ""

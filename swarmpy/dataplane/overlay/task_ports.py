@@ -32,8 +32,10 @@ class TaskPortTunnels:
     """For one thread at a time. Every method may raise Unavailable or OSError."""
 
     def __init__(self, address: str, data_address: str, underlay: str, netns: str | None) -> None:
-        """Claim the machine's tunnels, which one node can have. `underlay` is the name of the
-        WireGuard namespace; `netns` is the machine's namespace, if it is not this thread's.
+        """Claim the host's tunnels, which only one node can own.
+
+        `underlay` is the name of the WireGuard namespace. `netns` is the host's namespace, if it is
+        not this thread's.
         """
         self._address = address
         self._data_address = data_address
@@ -51,7 +53,7 @@ class TaskPortTunnels:
         self._claim.close()
 
     def check(self) -> None:
-        """Raise if the kernel refuses the rules. Nothing is changed."""
+        """Raise if the kernel rejects the rules. Nothing is changed."""
         trial = rules.whole({}, self._address) + f"delete table {rules.TABLE}\n"
         self._nft.run(trial.replace(rules.TABLE, f"{rules.TABLE}-trial"))
 
@@ -79,7 +81,7 @@ class TaskPortTunnels:
         with inside(self._netns), closing(Netlink(NETFILTER)) as netfilter:
             old, self._elements = self._elements, None
             if old is not None and self._was_changed(netfilter):
-                log.warning("rules_put_back", table=rules.TABLE)
+                log.warning("rules_restored", table=rules.TABLE)
                 old = None
             if old != new:
                 if not new:

@@ -1,13 +1,13 @@
-"""The one encrypted way between this node and all others, and the only one out of its namespace.
+"""The WireGuard tunnel between this node and all others, in its own network namespace.
 
-    this machine's namespace                     │  the tunnel's namespace
+    the host's namespace                         │  the tunnel's namespace
     container ─ bridge swb ─ VXLAN device swx ─────── its UDP socket ─ swt: WireGuard ─┐
                                        UDP 7949 ◀──────────────────────────────────────┘
 
-A VXLAN device sends and hears where it was made. Those of encrypted networks are made in a
-namespace with nothing in it but the tunnel: whatever goes wrong, there is no way on which their
-frames could leave in clear, and none on which a frame could come in that no peer has sealed.
-Nodes have the same addresses in there as outside.
+A VXLAN device sends and receives in the namespace where it was created. The devices of encrypted
+networks are created in a namespace that contains only the tunnel. Whatever fails, their frames
+cannot leave in cleartext, and only frames authenticated by a peer can enter. Nodes have the same
+addresses inside the namespace as outside.
 """
 
 from __future__ import annotations
@@ -28,17 +28,19 @@ from swarmpy.dataplane.overlay.namespace import inside, place_of
 from swarmpy.dataplane.overlay.wireguard import CARRIERS, Carrier, best_of
 
 OVERHEAD_BYTES: Final = 60
-"""Of WireGuard over IPv4: IP 20, UDP 8, its own 32."""
+"""WireGuard over IPv4: IP 20, UDP 8, WireGuard 32."""
 OVERHEAD_IPV6_BYTES: Final = 80
 
 
 def overhead_bytes(address: str) -> int:
-    """Return how much smaller packets are that go by a tunnel between such addresses."""
+    """Return the tunnel's per-packet overhead for this address family."""
     return OVERHEAD_IPV6_BYTES if ":" in address else OVERHEAD_BYTES
 
 
 class Tunnel:
-    """Its key is nowhere but in memory: its own, and that of what carries it. All calls block."""
+    """The private key exists only in the memory of this process and the backend. All
+    calls block.
+    """
 
     def __init__(
         self,
@@ -47,7 +49,7 @@ class Tunnel:
         netns: str | None = None,
         carriers: tuple[Carrier, ...] = CARRIERS,
     ) -> None:
-        """`address` is this node's for frames of overlays."""
+        """`address` is this node's data address."""
         self.netns = f"swarmpy-{node_id}"
         self.interface = f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
         self._address = address
@@ -57,7 +59,7 @@ class Tunnel:
         self._carrier = self._found()
         self._peers: dict[str, bytes] = {}
         self._preshared: dict[bytes, bytes] = {}
-        """What each peer was given last, by its public key."""
+        """The preshared key last set for each peer, by public key."""
         self._way_bytes = 0
         self._private = X25519PrivateKey.from_private_bytes(self._key_found() or os.urandom(32))
 
@@ -71,27 +73,29 @@ class Tunnel:
 
     @property
     def words(self) -> str:
-        """What carries it, or would; empty: nothing can."""
+        """Description of the backend that is or would be used. Empty if none is available."""
         carrier = self._carrier or self._best
         return carrier.words if carrier is not None else ""
 
     def look(self) -> Mapping[str, bytes]:
-        """Find out what is there. Returns the public keys of peers by address."""
+        """Read the tunnel's current state. Returns the public keys of peers by address."""
         self._carrier = self._found()
         self._peers = {}
         if self._carrier is not None:
             try:
                 self._peers = self._carrier.peers(self.interface, self.netns)
             except (OSError, NetlinkError):
-                self._carrier = None  # its process is gone
+                self._carrier = None  # its process has exited
         return self._peers
 
     def make(self, way_bytes: int) -> bool:
-        """Make the tunnel, if it is not there. `way_bytes` is what the way between nodes lets
-        through. Returns whether its namespace is new: no device of an earlier one leads to it.
+        """Create the tunnel if it does not exist.
+
+        Returns whether the namespace is new, in which case existing VXLAN devices are not connected
+        to it.
 
         Raises:
-            OSError, NetlinkError: it cannot be made here.
+            OSError, NetlinkError: the tunnel cannot be created on this host.
         """
         if self._carrier is not None:
             if not self._way_bytes and self._carrier.is_outdated(self.interface):
@@ -108,12 +112,12 @@ class Tunnel:
     def set_peers(
         self, peers: Mapping[str, bytes], preshared: Mapping[bytes, bytes], *, keep_others: bool
     ) -> None:
-        """Know these by address; others are forgotten, unless they are kept.
+        """Configure these peers, by address. Other peers are removed unless `keep_others` is set.
 
         `preshared` is as in `OverlayNetwork`.
 
         Raises:
-            OSError, NetlinkError: what carries it has gone.
+            OSError, NetlinkError: the backend is gone.
         """
         assert self._carrier is not None
         for address, key in list(self._peers.items()):
@@ -130,10 +134,10 @@ class Tunnel:
                 self._peers[address], self._preshared[key] = key, secret
 
     def try_peers(self) -> dict[str, float | None]:
-        """Return how long each peer takes to answer a packet of full size, in seconds.
+        """Return each peer's round-trip time in seconds for a full-size packet, or None.
 
         Raises:
-            OSError, NetlinkError: the tunnel has just gone.
+            OSError, NetlinkError: the tunnel has just been removed.
         """
         peers = list(self._peers)
         if not peers:
@@ -144,7 +148,7 @@ class Tunnel:
         return {address: took.get(address) for address in peers}
 
     def remove(self) -> None:
-        """Leave nothing of it, nor of what goes by it."""
+        """Remove the tunnel, its namespace, and the devices that use it."""
         if namespace.exists(self.netns):
             self._remove_interface()
         namespace.remove(self.netns)
@@ -153,14 +157,14 @@ class Tunnel:
         self._carrier, self._peers, self._preshared = None, {}, {}
 
     def _remove_interface(self) -> None:
-        """It may not have got to its place."""
+        """Delete the interface from both namespaces, since it may not have been moved yet."""
         for place in (self._outside, self.netns):
             with inside(place), IPRoute() as route:
                 for index in route.link_lookup(ifname=self.interface):
                     route.link("del", index=index)
 
     def _carry(self, way_bytes: int) -> Carrier:
-        """Let the best that is here carry the tunnel from now on."""
+        """Start the tunnel with the best available backend."""
         if self._best is None:
             raise OSError(errno.ENODEV, "the kernel has neither WireGuard nor /dev/net/tun")
         self._remove_interface()
@@ -171,7 +175,7 @@ class Tunnel:
         return self._best
 
     def _replace(self, old: Carrier, way_bytes: int) -> None:
-        """Start a new carrier with the same key and peers."""
+        """Start a new backend with the same key and peers."""
         peers = old.peers(self.interface, self.netns)
         preshared = old.preshared_keys(self.interface, self.netns)
         self._carrier, self._peers, self._preshared = None, {}, {}
@@ -180,14 +184,14 @@ class Tunnel:
         self.try_peers()  # starts handshakes: peers would use their old sessions for 15 s more
 
     def _fit(self, way_bytes: int) -> None:
-        """Let packets be as large as leaves one whole when it is sealed."""
+        """Set the MTU so that encrypted packets are not fragmented."""
         with self._inside() as route:
             (index,) = route.link_lookup(ifname=self.interface)
             route.link("set", index=index, mtu=way_bytes - overhead_bytes(self._address))
         self._way_bytes = way_bytes
 
     def _move_in(self) -> None:
-        """Nothing else is ever in there."""
+        """Move the interface into the tunnel's namespace, where it is the only one."""
         with place_of(self.netns).open() as there, inside(self._outside), IPRoute() as route:
             (index,) = route.link_lookup(ifname=self.interface)
             route.link("set", index=index, net_ns_fd=there.fileno())
@@ -200,7 +204,7 @@ class Tunnel:
             route.route("add", dst="::/0" if is_ipv6 else "0.0.0.0/0", oif=index)
 
     def _found(self) -> Carrier | None:
-        """Return what carries the tunnel that is there."""
+        """Return the backend of the existing tunnel, if any."""
         if not namespace.exists(self.netns):
             return None
         with self._inside() as route:
@@ -214,7 +218,9 @@ class Tunnel:
         return None
 
     def _key_found(self) -> bytes:
-        """One that has none yet was not finished, and is made anew."""
+        """Return the existing tunnel's private key. One without a key is incomplete and
+        recreated.
+        """
         key = b""
         if self._carrier is not None:
             with contextlib.suppress(OSError, NetlinkError):

@@ -1,4 +1,4 @@
-"""`seams.Overlay` by the kernel's bridges and VXLAN devices."""
+"""Implements `Overlay` with Linux bridges and VXLAN devices."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ log = structlog.get_logger()
 
 OVERHEAD_IPV6_BYTES = 70
 LOOK_AGAIN_S = 8.0
-"""How long it is believed that nobody else changes anything.
+"""How long the cached kernel state is trusted before it is read again.
 
-Raised past the agent's CHECK_S: what somebody removed stays so for twice as long. Lowered: with ten
-thousand endpoints a look takes a fifth of a second of one core.
+Above the agent's `CHECK_S`, external changes would take twice as long to repair. Lower values cost
+CPU: with 10,000 endpoints, one read takes 0.2 s of one core.
 """
 MTU_MIN_BYTES = 576
 
 
 class VxlanOverlay:
-    """Needs CAP_NET_ADMIN. One call at a time reaches the kernel, in a thread."""
+    """Needs CAP_NET_ADMIN. Kernel calls run in a thread, one at a time."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class VxlanOverlay:
         tunnel: Tunnel,
         netns: str | None = None,
     ) -> None:
-        """`data_address` is this node's own, and what other nodes send frames to."""
+        """`data_address` is the local address to which other nodes send frames."""
         self._node_id = node_id
         self._local = data_address
         self._clock = clock
@@ -73,16 +73,16 @@ class VxlanOverlay:
         self._netns = netns
         self._isolation = Isolation(netns)
         self._turn = threading.Lock()
-        """Held by the thread, which goes on when whoever waits for it is cancelled."""
+        """Held by the worker thread, which keeps running if the awaiting task is cancelled."""
         self._seen: dict[int, Installed] = {}
-        """What was there when somebody looked, and the interfaces that were made since."""
+        """The kernel state at the last read, plus the interfaces created since."""
         self._true: dict[int, Wanted] = {}
-        """What was made true since."""
+        """The state applied since the last read."""
         self._seen_at = float("-inf")
         self._port_tunnels: TaskPortTunnels | None = None
         """Set once this node has claimed them."""
         self._task_ports: TaskPorts | None = None
-        """None until they are known: what an earlier daemon installed stays so long."""
+        """None until they are known. Until then, the state from an earlier daemon is kept."""
         self._encrypted: Collection[OverlayNetwork] = ()
         self._keeps_others = True
         """Both as in the last `install`. Overlays and task ports share the WireGuard tunnel."""
@@ -120,13 +120,16 @@ class VxlanOverlay:
         try:
             return await asyncio.to_thread(self._install, networks, keep_others=keep_others)
         except (NetlinkError, OSError) as error:
-            return {one.network_id: f"the kernel refuses it: {error}" for one in networks}
+            return {
+                one.network_id: f"the kernel rejected the configuration: {error}"
+                for one in networks
+            }
 
     async def try_tunnel(self) -> Mapping[str, float | None]:
         try:
             return await asyncio.to_thread(self.tunnel.try_peers)
         except (NetlinkError, OSError) as error:
-            log.warning("tunnel_not_tried", error=str(error))
+            log.warning("tunnel_probe_failed", error=str(error))
             return {}
 
     async def claim_task_ports(self, address: str) -> bool:
@@ -161,7 +164,7 @@ class VxlanOverlay:
                 stack.pop_all()
         except (OSError, Unavailable) as error:
             is_taken = isinstance(error, OSError) and error.errno == errno.EADDRINUSE
-            return "another node on this machine has the tunnels" if is_taken else str(error)
+            return "another node on this host owns the tunnels" if is_taken else str(error)
         self._port_tunnels = tunnels
         return ""
 
@@ -190,7 +193,7 @@ class VxlanOverlay:
         return fault
 
     def _remove_unclaimed_port_tunnels(self) -> None:
-        """Remove what an earlier daemon left, unless another node of this machine has it now."""
+        """Remove what an earlier daemon left, unless another node on this host owns it now."""
         with contextlib.suppress(OSError, Unavailable):
             tunnels = TaskPortTunnels(self._local, self._local, self.tunnel.netns, self._netns)
             with contextlib.closing(tunnels):
@@ -225,12 +228,12 @@ class VxlanOverlay:
                 one.network_id: (one.is_encrypted and fault) or self._install_one(kernel, one, way)
                 for one in wanted
             }
-            # No container is on a new bridge before this returns.
+            # No container joins a new bridge before this method returns.
             self._isolation.keep(bridges_of(self._seen.values()), look=is_due)
             return made
 
     def _bring_tunnel(self, kernel: Kernel, way_bytes: int) -> str:
-        """Have the tunnel while encrypted networks or task ports need it. Returns why not."""
+        """Keep the tunnel up while encrypted networks or task ports need it. Returns any error."""
         encrypted, ports = self._encrypted, self._task_ports or TaskPorts()
         awaits_ports = self._port_tunnels is not None and self._task_ports is None
         keep_others = self._keeps_others or awaits_ports
@@ -249,13 +252,13 @@ class VxlanOverlay:
             self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
         except (OSError, NetlinkError, Unavailable) as error:
             return (
-                f"it is encrypted, and this node cannot do that: {error}; modprobe wireguard, "
-                "or modprobe tun; or make the network with --opt encrypted=false"
+                f"encryption is not available on this node: {error}; run modprobe wireguard "
+                "or modprobe tun, or create the network with --opt encrypted=false"
             )
         return ""
 
     def _remove_encrypted(self, kernel: Kernel) -> None:
-        """Remove what leads into a tunnel that there is no more."""
+        """Remove the devices that were connected to a tunnel that no longer exists."""
         if self._port_tunnels is not None:
             self._port_tunnels.remove_devices(ENCRYPTED)
         self._seen = kernel.installed()
@@ -296,13 +299,13 @@ class VxlanOverlay:
         most = self._most(way_bytes, wanted.is_encrypted)
         if wanted.mtu_bytes > most:
             return (
-                f"it asks for packets of {wanted.mtu_bytes} bytes, and the way between nodes lets "
-                f"{most} through; leave mtu out, or lower it"
+                f"its MTU of {wanted.mtu_bytes} bytes exceeds the {most} that the path between "
+                "nodes allows; omit mtu or lower it"
             )
         if wanted.mtu_bytes < (IPV6_MTU_MIN_BYTES if wanted.ipv6_subnet else MTU_MIN_BYTES):
-            return f"the interface of {self._local} lets {way_bytes} bytes through, too few"
+            return f"the MTU of the interface with {self._local} is too small ({way_bytes} bytes)"
         fault = ""
-        for _ in range(2):  # what somebody removed since the last look is seen after the first
+        for _ in range(2):  # the retry sees external changes made since the last read
             try:
                 return self._mend(kernel, wanted)
             except (NetlinkError, OSError) as error:
@@ -318,9 +321,9 @@ class VxlanOverlay:
         installed = self._seen.get(wanted.vxlan_id, Installed())
         other = foreign(installed, wanted, self._node_id)
         if other:
-            return f"interface {other} is somebody else's; remove it: ip link del {other}"
+            return f"interface {other} is not owned by this node; remove it: ip link del {other}"
         if installed.bridge is None and (hidden := kernel.hidden_by(wanted.gateway)):
-            return f"its subnet has {hidden}, which is this machine's own; {ANOTHER_SUBNET}"
+            return f"its subnet contains this host's address {hidden}; {ANOTHER_SUBNET}"
         steps = list(
             moves(true.peers, wanted) if true else difference(installed, wanted, self._node_id)
         )
@@ -338,7 +341,7 @@ class VxlanOverlay:
 
     def _no_address(self) -> str:
         return (
-            f"no interface of this machine has its data address {self._local}; "
+            f"no interface on this host has the node's data address {self._local}; "
             "join again with --data-path-addr"
         )
 
@@ -351,13 +354,13 @@ def _tunnel_state(ports: TaskPorts) -> object:
 def _in_words(error: NetlinkError | OSError, wanted: Wanted) -> str:
     match error.errno if isinstance(error, OSError) else error.code:
         case errno.EPERM | errno.EACCES:
-            return "the daemon may not make interfaces; give it CAP_NET_ADMIN"
+            return "the daemon is not permitted to create interfaces; grant it CAP_NET_ADMIN"
         case errno.EOPNOTSUPP:
-            return "this kernel has no VXLAN; load its module: modprobe vxlan"
+            return "this kernel does not support VXLAN; run modprobe vxlan"
         case errno.EEXIST:
             return (
-                f"VXLAN id {wanted.vxlan_id} is in use on this machine already; "
-                "ip -d link show type vxlan says by whom"
+                f"VXLAN id {wanted.vxlan_id} is in use on this host; "
+                "find the device with: ip -d link show type vxlan"
             )
         case _:
-            return f"the kernel refuses it: {error}"
+            return f"the kernel rejected the configuration: {error}"

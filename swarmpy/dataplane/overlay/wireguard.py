@@ -1,7 +1,7 @@
-"""The two that can be a tunnel: WireGuard in the kernel, and the program beside it.
+"""The two WireGuard backends: the kernel module, and SwarmPy's userspace process.
 
-They speak the same protocol, so nodes with one and with the other reach each other. The kernel's
-needs no process and is faster; the program is for kernels without it.
+They use the same protocol and interoperate. The kernel's needs no process and is faster. The
+userspace one is for kernels without WireGuard.
 """
 
 from __future__ import annotations
@@ -27,29 +27,29 @@ from swarmpy.dataplane.wireguard.control import SOCKETS, UNPRIVILEGED
 TUNNEL_PORT: Final = 7949
 """UDP, between all nodes."""
 START_S: Final = 60.0
-"""A busy machine takes seconds, an emulated one half a minute."""
+"""Startup takes seconds on a busy host, and half a minute on an emulated one."""
 ANSWER_S: Final = 5.0
 ANSWER_MAX_BYTES: Final = 4 << 20
 
 
 class Carrier(Protocol):
-    """Carries packets for an interface. All calls block, and raise OSError or NetlinkError."""
+    """A WireGuard implementation. All calls block, and may raise OSError or NetlinkError."""
 
     kind: str
-    """Of its interface, as the kernel calls it."""
+    """The kernel's link type for its interface."""
     words: str
 
     def is_here(self, netns: str | None) -> bool:
-        """Say whether this machine can."""
+        """Return whether this host supports the backend."""
 
     def make(self, interface: str, address: str, netns: str | None) -> None:
-        """Make an interface that listens on an address of a namespace, and is there, too."""
+        """Create an interface in a namespace, listening on an address of that namespace."""
 
     def private_key(self, interface: str, netns: str) -> bytes:
-        """Return the key of one that is there."""
+        """Return the private key of an existing interface."""
 
     def begin(self, interface: str, netns: str, private_key: bytes) -> None:
-        """Use a key from now on. No peer is known then."""
+        """Set the private key. The interface has no peers afterwards."""
 
     def peers(self, interface: str, netns: str) -> dict[str, bytes]:
         """Return public keys by address."""
@@ -57,7 +57,7 @@ class Carrier(Protocol):
     def put(
         self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
     ) -> None:
-        """Know a peer; its sessions go on. An empty `preshared` leaves the one that it has."""
+        """Add or update a peer, keeping its sessions. An empty `preshared` keeps its key."""
 
     def remove(self, interface: str, netns: str, public_key: bytes) -> None: ...
 
@@ -79,7 +79,7 @@ class KernelWireGuard:
         return not link_fault(self.kind, netns)
 
     def make(self, interface: str, address: str, netns: str | None) -> None:
-        """It listens on all addresses: the kernel knows no other way."""
+        """Create the interface. The kernel always listens on all addresses."""
         with inside(netns), IPRoute() as route:
             route.link("add", ifname=interface, kind=self.kind)
 
@@ -152,20 +152,20 @@ class WireGuardProgram:
 
     def make(self, interface: str, address: str, netns: str | None) -> None:
         with contextlib.suppress(OSError):
-            _tell(interface, "stop=true")  # one that is left of a namespace that nobody finds
+            _tell(interface, "stop=true")  # a process left over from a deleted namespace
         argv = [sys.executable, "-m", "swarmpy.dataplane.wireguard"]
         try:
-            with inside(netns):  # a process is where the thread is that starts it
+            with inside(netns):  # a child process inherits the namespace of its parent thread
                 done = subprocess.run(
                     [*argv, interface, address, str(TUNNEL_PORT)],
                     stdin=subprocess.DEVNULL, capture_output=True, text=True,
                     timeout=START_S, check=False,
                 )  # fmt: skip
         except subprocess.TimeoutExpired:
-            raise OSError(errno.ETIMEDOUT, f"{self.words} does not start") from None
+            raise OSError(errno.ETIMEDOUT, "the WireGuard process did not start in time") from None
         if done.returncode:
-            lines = done.stderr.strip().splitlines() or ["it ended at once"]
-            raise OSError(errno.EIO, f"{self.words} does not start: {lines[-1]}")
+            lines = done.stderr.strip().splitlines() or ["it exited immediately"]
+            raise OSError(errno.EIO, f"the WireGuard process failed to start: {lines[-1]}")
 
     def private_key(self, interface: str, netns: str) -> bytes:
         return next((bytes.fromhex(v) for k, v in _ask(interface) if k == "private_key"), b"")
@@ -211,16 +211,16 @@ class WireGuardProgram:
         return found
 
     def clean_up(self, interface: str) -> None:
-        """The program has no right to remove its own socket."""
+        """Remove the control socket, which the unprivileged process cannot remove itself."""
         _socket_path(interface).unlink(missing_ok=True)
 
 
 CARRIERS: Final[tuple[Carrier, ...]] = (KernelWireGuard(), WireGuardProgram())
-"""The best first."""
+"""In order of preference."""
 
 
 def best_of(carriers: tuple[Carrier, ...], netns: str | None = None) -> Carrier | None:
-    """Return the first that this machine has."""
+    """Return the first backend that this host supports."""
     return next((one for one in carriers if one.is_here(netns)), None)
 
 
@@ -237,7 +237,10 @@ def _ask(interface: str) -> Iterator[tuple[str, str]]:
 
 
 def _say(interface: str, *lines: str) -> Iterator[tuple[str, str]]:
-    """Yield the words of the answer. Raises OSError: there is no program, or it refuses."""
+    """Send a request and yield the response's key-value pairs.
+
+    Raises OSError if the process is not running or rejects the request.
+    """
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(ANSWER_S)
         connection.connect(str(_socket_path(interface)))
@@ -246,10 +249,10 @@ def _say(interface: str, *lines: str) -> Iterator[tuple[str, str]]:
         while not answer.endswith(b"\n\n") and len(answer) < ANSWER_MAX_BYTES:
             more = connection.recv(1 << 16)
             if not more:
-                raise OSError(errno.EPIPE, "the tunnel's process does not answer")
+                raise OSError(errno.EPIPE, "the WireGuard process closed the control socket")
             answer += more
     for line in answer.decode().split():
         word, _, value = line.partition("=")
         if word == "errno" and value != "0":
-            raise OSError(int(value), "the tunnel's process refuses what it is told")
+            raise OSError(int(value), "the WireGuard process rejected the request")
         yield word, value

@@ -1,1 +1,1 @@
-"""WireGuard for kernels that have none: a program of its own, which outlives the daemon."""
+"""Userspace WireGuard for kernels without it. It runs as a process that outlives the daemon."""

@@ -1,8 +1,8 @@
-"""`python -m swarmpy.dataplane.wireguard NAME ADDRESS PORT`: an interface that is a tunnel.
+"""`python -m swarmpy.dataplane.wireguard NAME ADDRESS PORT` creates a WireGuard interface.
 
-Returns when the interface is there. What runs on ends when somebody removes the interface, and
-not with whoever started it: traffic goes on while no daemon runs. It drops its privileges before
-it reads a packet, so the daemon has to remove the control socket's file.
+The command returns once the interface exists. The background process exits when the interface is
+deleted, not when its parent exits, so traffic continues while no daemon runs. It drops its
+privileges before it reads a packet, so the daemon has to remove the control socket's file.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from swarmpy.dataplane.wireguard.wire import Wire
 from swarmpy.linux import drop_privileges
 
 PACKETS_A_TURN: Final = 64
-"""Of one direction, before the other one has its turn."""
+"""Packets handled in one direction before switching to the other."""
 PACKET_MAX_BYTES: Final = 1 << 16
 TICK_S: Final = 1.0
 PORT_S: Final = 2.0
-"""How long a port that is taken is waited for."""
+"""How long to wait for a port that is in use."""
 LOST: Final = frozenset({errno.EAGAIN, errno.EIO, errno.EINVAL, errno.ENOBUFS, errno.ENOMEM})
-"""The interface is down, or does not take this packet."""
+"""Errors that only drop a packet: the interface is down or rejects it."""
 
 
 class Program:
@@ -50,7 +50,7 @@ class Program:
         self._control.listen()
 
     def run(self) -> None:
-        """Carry packets until the interface is gone."""
+        """Forward packets until the interface is deleted."""
         poll = select.epoll()
         for descriptor in (self._tun, self._wire.fileno(), self._control.fileno()):
             poll.register(descriptor, select.EPOLLIN)
@@ -108,7 +108,7 @@ class Program:
 
 
 def _wire(address: str, port: int) -> Wire:
-    """Give the one before time to end."""
+    """Bind the socket, giving a previous process time to exit."""
     give_up_at = time.monotonic() + PORT_S
     while True:
         try:
@@ -116,7 +116,7 @@ def _wire(address: str, port: int) -> Wire:
         except OSError as error:
             if error.errno != errno.EADDRINUSE or time.monotonic() >= give_up_at:
                 raise
-        time.sleep(PORT_S / 20)  # noqa: TID251  nothing else is to be done here
+        time.sleep(PORT_S / 20)  # noqa: TID251  # the process has nothing else to do yet
 
 
 def main() -> int:
@@ -134,7 +134,7 @@ def main() -> int:
     nothing = os.open(os.devnull, os.O_RDWR)
     for standard in range(3):
         os.dup2(nothing, standard)
-    gc.freeze()  # what was imported stays: looking at it again and again only costs
+    gc.freeze()  # imported objects are permanent, so the collector can skip them
     try:
         program.run()
     except OSError as error:

@@ -1,4 +1,4 @@
-"""What the daemon tells this program, and asks it: WireGuard's own words, so `wg show` works too.
+"""The control socket. It uses WireGuard's userspace API, so `wg show` also works.
 
     set=1                      get=1
     private_key=HEX            (empty line)
@@ -8,8 +8,8 @@
     preshared_key=HEX
     (empty line)
 
-Source: https://www.wireguard.com/xplatform/. Of it there is what the daemon needs; other words are
-refused.
+Only the keys that the daemon needs are implemented; others are rejected.
+Source: https://www.wireguard.com/xplatform/.
 """
 
 from __future__ import annotations
@@ -24,20 +24,21 @@ from typing import Final
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
 
 SOCKETS: Final = Path("/run/wireguard")
-"""Where `wg` looks for programs like this one."""
+"""Where `wg` looks for userspace implementations."""
 REQUEST_MAX_BYTES: Final = 1 << 20
 """About 6,000 peers."""
 ANSWER_S: Final = 1.0
 DONE: Final = "errno=0\n\n"
 UNPRIVILEGED: Final = "unprivileged"
-"""Our own key in the answer to `get`. The program of the first release, which runs as root,
-does not report it."""
+"""A SwarmPy extension in the response to `get`. The program of the first release, which runs as
+root, does not report it.
+"""
 STOP: Final = "set=1\nstop=true\n\n"
-"""Our own: ends the program."""
+"""A SwarmPy extension that makes the process exit."""
 
 
 def serve(connection: socket.socket, tunnel: Tunnel) -> bool:
-    """Answer one request; whoever is slow is left. Returns whether to go on."""
+    """Handle one request, dropping slow clients. Returns False if the process must exit."""
     with connection:
         connection.settimeout(ANSWER_S)
         request = b""
@@ -58,7 +59,7 @@ def serve(connection: socket.socket, tunnel: Tunnel) -> bool:
 
 
 def answer(request: str, tunnel: Tunnel) -> str:
-    """Obey a request, and return what to say."""
+    """Execute a request and return the response."""
     first, *lines = request.strip().splitlines() or [""]
     try:
         if first == "get=1":
@@ -89,7 +90,7 @@ def _state(tunnel: Tunnel) -> Iterator[str]:
 
 
 def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
-    """Raises ValueError: a word that is not known, or does not belong here."""
+    """Apply a `set` request. Raises ValueError for an unknown or misplaced key."""
     public, endpoint = b"", ("", 0)
     for line in lines:
         word, _, value = line.partition("=")

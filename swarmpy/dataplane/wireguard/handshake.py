@@ -1,13 +1,13 @@
-"""How two nodes that know each other's public keys agree on keys for the next two minutes.
+"""The WireGuard handshake, in which two peers derive session keys for the next two minutes.
 
-Source: Donenfeld, WireGuard: Next Generation Kernel Network Tunnel, 5.4; which is Noise's IKpsk2.
+Source: Donenfeld, WireGuard: Next Generation Kernel Network Tunnel, 5.4 (Noise IKpsk2).
 
-    initiator                                        responder
-    ephemeral key, own key sealed, time sealed  ──▶  knows who asks, and that it asks just now
-    both keys for traffic                       ◀──  ephemeral key, nothing sealed
+    initiator                                           responder
+    ephemeral key, encrypted static key and time  ──▶   authenticates it, rejects replays
+    derives both transport keys                   ◀──   ephemeral key, encrypted empty payload
 
-Traffic that was recorded cannot be read with the nodes' own keys later: those of a handshake are
-forgotten with it. Nothing here knows the clock, and `private` keys come from the caller.
+Ephemeral keys are discarded after the handshake, which gives forward secrecy. This module does not
+read the clock, and the caller supplies the private keys.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 INITIATION, RESPONSE, TRANSPORT = 1, 2, 4
-"""Kinds of messages. 3 asks for a cookie, which only a peer that is flooded does."""
+"""Message types. Type 3, the cookie reply, is only sent by a peer under load."""
 INITIATION_BYTES: Final = 148
 RESPONSE_BYTES: Final = 92
 NO_COOKIE: Final = bytes(16)
@@ -42,20 +42,20 @@ SAID: Final = _hash(CHAIN, b"WireGuard v1 zx2c4 Jason@zx2c4.com")
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """What a handshake ends with. Each direction has a key of its own."""
+    """The result of a handshake, with one key for each direction."""
 
     ours: int
-    """Number by which the other one means these keys."""
+    """The index by which the peer refers to this session."""
     theirs: int
     send: bytes
     receive: bytes
 
 
 class Transcript:
-    """All that was said in one handshake, as a chain of keys and a hash."""
+    """The Noise symmetric state of one handshake: the chaining key and the handshake hash."""
 
     def __init__(self, responder: bytes) -> None:
-        """`responder` is its public key."""
+        """`responder` is the responder's public key."""
         self._chain = CHAIN
         self._said = _hash(SAID, responder)
 
@@ -63,7 +63,7 @@ class Transcript:
         self._said = _hash(self._said, part)
 
     def mix(self, secret: bytes) -> bytes:
-        """Let all that follows depend on a secret. Returns a key for the next seal."""
+        """Mix a secret into the chaining key. Returns the key for the next encryption."""
         self._chain, key = derive(self._chain, secret, 2)
         return key
 
@@ -88,19 +88,19 @@ class Transcript:
         return plain
 
     def end(self) -> tuple[bytes, bytes]:
-        """Return the initiator's key for traffic, and the responder's."""
+        """Return the transport keys of the initiator and the responder."""
         first, second = derive(self._chain, b"", 2)
         return first, second
 
 
 class Initiation:
-    """A handshake that this node began."""
+    """A handshake initiated by this node."""
 
     def __init__(
         self, private: X25519PrivateKey, peer: bytes, ours: int, timestamp: bytes,
         ephemeral: X25519PrivateKey,
     ) -> None:  # fmt: skip
-        """`timestamp`: 12 bytes, TAI64N, greater than in any before to this peer."""
+        """`timestamp` is 12 bytes of TAI64N, greater than any sent to this peer before."""
         self.ours = ours
         self._private, self._ephemeral = private, ephemeral
         self._transcript = talk = Transcript(peer)
@@ -113,11 +113,11 @@ class Initiation:
         )
 
     def finish(self, response: bytes, preshared: bytes) -> Keys | None:
-        """Return the keys; None: this is no answer of that peer to this."""
+        """Return the keys, or None if this is not the peer's valid response."""
         if len(response) != RESPONSE_BYTES or not is_meant_for(public_of(self._private), response):
             return None
         theirs, public, nothing = struct.unpack_from("<4xI4x32s16s", response)
-        talk = copy(self._transcript)  # a forged answer must not spoil the true one
+        talk = copy(self._transcript)  # a forged response must not corrupt the state
         talk.mix_ephemeral(public)
         try:
             talk.mix(_agree(self._ephemeral, public))
@@ -131,7 +131,7 @@ class Initiation:
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """An initiation that came in and opened."""
+    """A received initiation that was decrypted successfully."""
 
     peer: bytes
     timestamp: bytes
@@ -141,7 +141,7 @@ class Asked:
 
 
 def read_initiation(private: X25519PrivateKey, message: bytes) -> Asked | None:
-    """Return who asks; None: it is not for this node, or was tampered with."""
+    """Decrypt an initiation. Return None if it is for another node or was tampered with."""
     me = public_of(private)
     if len(message) != INITIATION_BYTES or not is_meant_for(me, message):
         return None
@@ -159,7 +159,7 @@ def read_initiation(private: X25519PrivateKey, message: bytes) -> Asked | None:
 def respond(
     asked: Asked, ours: int, ephemeral: X25519PrivateKey, preshared: bytes
 ) -> tuple[bytes, Keys]:
-    """Return the answer and the keys. To be called once for each `Asked`."""
+    """Return the response message and the keys. Call it once per initiation."""
     public, talk = public_of(ephemeral), asked.transcript
     talk.mix_ephemeral(public)
     talk.mix(_agree(ephemeral, asked.ephemeral))
@@ -180,7 +180,7 @@ def load_backends() -> None:
 
 
 def derive(key: bytes, secret: bytes, count: int) -> tuple[bytes, ...]:
-    """Return so many keys. HKDF of RFC 5869 with BLAKE2s."""
+    """Derive `count` keys, using HKDF (RFC 5869) with BLAKE2s."""
     root = hmac.digest(key, secret, "blake2s")
     keys = [b""]
     for number in range(1, count + 1):
@@ -193,7 +193,7 @@ def public_of(private: X25519PrivateKey) -> bytes:
 
 
 def is_meant_for(public: bytes, message: bytes) -> bool:
-    """Say whether whoever sent a handshake's message knew this public key."""
+    """Verify mac1, which proves that the sender knows this public key."""
     return hmac.compare_digest(_signature(public, message[:-32]), message[-32:-16])
 
 
@@ -206,5 +206,5 @@ def _signature(receiver: bytes, message: bytes) -> bytes:
 
 
 def _agree(private: X25519PrivateKey, public: bytes) -> bytes:
-    """Raises ValueError for a public key that leads nowhere."""
+    """Compute the X25519 shared secret. Raises ValueError for an invalid public key."""
     return private.exchange(X25519PublicKey.from_public_bytes(public))

@@ -1,6 +1,6 @@
-"""One other node: which keys are used towards it, and when there have to be new ones.
+"""One WireGuard peer: its sessions, and the timers for rekeying and keepalives.
 
-Times are WireGuard's, for a kernel may be at the other end.
+The timer values are WireGuard's standard ones, because the peer may be a kernel.
 """
 
 from __future__ import annotations
@@ -18,38 +18,39 @@ from swarmpy.dataplane.wireguard.session import Session
 Endpoint: TypeAlias = tuple[str, int]
 
 REKEY_AFTER_S: Final = 120.0
-"""Whoever began a handshake begins the next one when its keys are so old."""
+"""The initiator of a session starts a new handshake when the session reaches this age."""
 REJECT_AFTER_S: Final = 180.0
-"""Keys that are so old are not used any more, neither way."""
+"""A session of this age is no longer used in either direction."""
 REKEY_TIMEOUT_S: Final = 5.0
-"""How long an answer is waited for before it is asked again."""
+"""How long to wait for a response before retrying the handshake."""
 GIVE_UP_S: Final = 90.0
-"""Packets wait no longer for keys. The next one begins anew."""
+"""Queued packets are dropped after this long without keys. The next packet starts over."""
 KEEPALIVE_S: Final = 10.0
-"""Whoever has heard something and has nothing to say says so after this."""
+"""A keepalive is sent this long after receiving data, if nothing else was sent."""
 SILENT_S: Final = KEEPALIVE_S + REKEY_TIMEOUT_S
-"""Whoever hears nothing for so long after it sent something asks for new keys: the other one may
-have lost those that there are."""
+"""A new handshake starts if sent data gets no reply for this long: the peer may have lost
+its keys.
+"""
 ASKED_AGAIN_S: Final = 0.02
-"""Handshakes of one peer that come sooner are not answered."""
+"""Initiations from one peer that arrive more often than this are ignored."""
 WAITING_MAX: Final = 256
-"""Packets that wait for keys; the oldest go first."""
+"""Maximum number of packets queued while waiting for keys. The oldest are dropped first."""
 TAI_OFFSET: Final = (1 << 62) + 10
 
 
 class Peer:
-    """What is to be sent is put into `outbox`, and whoever calls takes it from there."""
+    """Outgoing datagrams are appended to `outbox`, which the caller drains."""
 
     def __init__(
         self, me: X25519PrivateKey, public: bytes, endpoint: Endpoint, sessions: dict[int, Peer]
     ) -> None:
-        """`sessions` says of all peers whose a number is; this one keeps its own there."""
+        """`sessions` maps session indexes to peers. It is shared, and each peer adds its own."""
         self.public = public
         self.endpoint = endpoint
         self.address = b""
-        """The one address that is behind it, packed."""
+        """The peer's single allowed IP address, packed."""
         self.preshared = NO_SHARED_KEY
-        """Both must have the same for a handshake to end."""
+        """A handshake completes only if both sides have the same key."""
         self.outbox: list[bytes] = []
         self.received_bytes = 0
         self.sent_bytes = 0
@@ -59,7 +60,7 @@ class Peer:
         self._current: Session | None = None
         self._previous: Session | None = None
         self._next: Session | None = None
-        """Keys that the other one asked for, until it is known to have them."""
+        """A session that the peer initiated and has not yet confirmed by using it."""
         self._asking: Initiation | None = None
         self._asked_at = float("-inf")
         self._asking_since = 0.0
@@ -72,7 +73,7 @@ class Peer:
     # Packets
 
     def send(self, packet: bytes, now: float) -> None:
-        """Seal a packet, or let it wait for keys."""
+        """Encrypt a packet, or queue it until there is a session."""
         session = self._current
         if session is None or now - session.born >= REJECT_AFTER_S:
             self._waiting.append(packet)
@@ -85,7 +86,7 @@ class Peer:
             self.ask(now)
 
     def receive(self, number: int, datagram: bytes | memoryview, now: float) -> bytes | None:
-        """Return the packet in a datagram; None: it has none, or is not to be believed."""
+        """Return the decrypted packet, or None for a keepalive or an invalid datagram."""
         session = self._session(number)
         if session is None or now - session.born >= REJECT_AFTER_S:
             return None
@@ -106,7 +107,7 @@ class Peer:
     # Handshakes
 
     def ask(self, now: float) -> None:
-        """Begin a handshake, unless one has just begun."""
+        """Start a handshake, unless one was started within `REKEY_TIMEOUT_S`."""
         if now - self._asked_at < REKEY_TIMEOUT_S:
             return
         if self._asking is None:
@@ -121,7 +122,7 @@ class Peer:
         self.outbox.append(self._asking.message)
 
     def answer(self, asked: Asked, now: float) -> bool:
-        """Answer a handshake, unless it is an old one that somebody repeats."""
+        """Respond to an initiation, unless it is a replay or arrives too soon."""
         if asked.timestamp <= self._last_timestamp or now - self._was_asked_at < ASKED_AGAIN_S:
             return False
         self._last_timestamp, self._was_asked_at = asked.timestamp, now
@@ -132,7 +133,7 @@ class Peer:
         return True
 
     def finish(self, number: int, response: bytes, now: float) -> bool:
-        """Use the keys of the handshake that this answers, if it does."""
+        """Complete the pending handshake. Return False if the response does not match it."""
         if self._asking is None or self._asking.ours != number:
             return False
         keys = self._asking.finish(response, self.preshared)
@@ -144,11 +145,11 @@ class Peer:
         is_idle = not self._waiting
         self._use(session)
         if is_idle:
-            self._put(session, b"")  # the other one uses the keys when it has seen them used
+            self._put(session, b"")  # the responder waits for a first packet as confirmation
         return True
 
     def tick(self, now: float) -> None:
-        """Do what is due. To be called every second."""
+        """Run the timers. Must be called every second."""
         if self._asking is not None and now - self._asking_since >= GIVE_UP_S:
             del self._sessions[self._asking.ours]
             self._asking = None
@@ -165,7 +166,7 @@ class Peer:
                 self._forget(session)
 
     def close(self) -> None:
-        """Forget all keys."""
+        """Discard all sessions."""
         for number in [number for number, peer in self._sessions.items() if peer is self]:
             del self._sessions[number]
 
@@ -199,7 +200,7 @@ class Peer:
             self._next = None
 
     def _number(self) -> int:
-        """Return a number that means no other keys of this node."""
+        """Allocate a session index that is unique on this node."""
         while True:
             number = secrets.randbits(32)
             if number not in self._sessions:

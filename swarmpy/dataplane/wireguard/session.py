@@ -1,9 +1,9 @@
-"""The keys that two nodes share for two minutes, and each packet once.
+"""Encrypts and decrypts WireGuard transport messages, with replay protection.
 
 4 bytes   message type 4
-4 bytes   number of the keys, as the receiver has said
-8 bytes   number of the packet, from 0; it is the nonce, and never comes again under one key
-...       the packet, sealed with ChaCha20-Poly1305; 16 bytes of tag at the end
+4 bytes   session index, chosen by the receiver
+8 bytes   packet counter, from 0; it is the nonce and never repeats under one key
+...       the packet, encrypted with ChaCha20-Poly1305, followed by a 16-byte tag
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ OVERHEAD_BYTES: Final = HEAD.size + 16
 
 
 class Session:
-    """Good from a handshake until it is too old."""
+    """The keys from one handshake, valid until they expire."""
 
     __slots__ = ("_opener", "_sealer", "_sent", "_theirs", "_window", "born", "is_ours", "number")
 
     def __init__(self, keys: Keys, born: float, *, is_ours: bool) -> None:
-        """`is_ours`: this node began the handshake, and begins the next."""
+        """`is_initiator`: this node initiated the handshake, and will initiate the next."""
         self.number = keys.ours
         self.born = born
         self.is_ours = is_ours
@@ -45,7 +45,7 @@ class Session:
         return HEAD.pack(TRANSPORT, self._theirs, number) + sealed
 
     def open(self, datagram: bytes | memoryview) -> bytes | None:
-        """Return the packet; None: it was tampered with, or came before."""
+        """Return the decrypted packet, or None if it was tampered with or replayed."""
         _, _, number = HEAD.unpack_from(datagram)
         try:
             packet = self._opener.decrypt(NONCE.pack(number), datagram[HEAD.size :], None)

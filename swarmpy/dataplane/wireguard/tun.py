@@ -1,4 +1,4 @@
-"""An interface whose packets a program reads and writes."""
+"""Creates a TUN interface."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
 
 
 def open_tun(name: str) -> int:
-    """Make an interface, and return its descriptor; with it the interface goes.
+    """Create an interface and return its descriptor. Closing that deletes the interface.
 
     Raises:
-        OSError: there is no /dev/net/tun, or this process may not, or the name is taken.
+        OSError: /dev/net/tun is missing, permission is denied, or the name is in use.
     """
     descriptor = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
     try:

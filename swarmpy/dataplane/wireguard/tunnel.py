@@ -1,4 +1,4 @@
-"""Which packet goes to which peer, and whose packet is believed to be from whom."""
+"""Cryptokey routing: maps outgoing packets to peers, and validates the source of incoming ones."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from swarmpy.dataplane.wireguard.peer import Endpoint, Peer
 from swarmpy.dataplane.wireguard.session import OVERHEAD_BYTES
 
 HANDSHAKES_A_SECOND: Final = 200
-"""More are dropped unread: each costs a fifth of a millisecond, and traffic has to go on."""
+"""Further initiations are dropped unread. Each costs 0.2 ms, and must not starve traffic."""
 
 
 class Tunnel:
-    """One node's end. Each peer has one address behind it, and speaks for no other."""
+    """One node's end of the tunnel. Each peer has exactly one allowed IP address."""
 
     def __init__(self) -> None:
         self.peers: dict[bytes, Peer] = {}
@@ -34,21 +34,21 @@ class Tunnel:
         self._sessions: dict[int, Peer] = {}
         self._handshakes_left = HANDSHAKES_A_SECOND
 
-    # What the daemon wants
+    # Configuration
 
     @property
     def private_key(self) -> bytes:
         return self._me.private_bytes_raw() if self._me is not None else b""
 
     def set_private_key(self, key: bytes) -> None:
-        """With another key, all peers have to be told anew."""
+        """Set the private key. Changing it removes all peers."""
         if key != self.private_key:
             self._me = X25519PrivateKey.from_private_bytes(key)
             for public in list(self.peers):
                 self.remove(public)
 
     def put(self, public: bytes, endpoint: Endpoint, address: bytes) -> None:
-        """Know a peer, by where it is and by the address behind it."""
+        """Add or update a peer with its UDP endpoint and allowed IP address."""
         if self._me is None or public == public_of(self._me):
             return
         peer = self.peers.get(public)
@@ -60,7 +60,7 @@ class Tunnel:
         self._by_address[address] = peer
 
     def remove(self, public: bytes) -> None:
-        """Forget a peer with its keys: from now on neither end can read the other."""
+        """Remove a peer and its keys, which stops traffic in both directions."""
         peer = self.peers.pop(public, None)
         if peer is not None:
             peer.close()
@@ -70,7 +70,7 @@ class Tunnel:
     # Traffic
 
     def send(self, packet: bytes, now: float) -> Peer | None:
-        """Let its peer seal a packet, and return that peer; None: nobody has that address."""
+        """Pass a packet to the peer for its destination, and return that peer, if there is one."""
         receiver = packet[16:20] if packet[0] >> 4 == 4 else packet[24:40]
         peer = self._by_address.get(receiver)
         if peer is not None:
@@ -80,7 +80,7 @@ class Tunnel:
     def receive(
         self, datagram: memoryview, source: Endpoint, now: float
     ) -> tuple[Peer | None, bytes | None]:
-        """Return who sent a datagram, and the packet in it if there is one to be believed."""
+        """Return the peer that sent a datagram, and the packet in it if that is authentic."""
         if len(datagram) < OVERHEAD_BYTES:
             return None, None
         kind, number = struct.unpack_from("<II", datagram)
@@ -97,7 +97,7 @@ class Tunnel:
         return peer, None
 
     def _shake_hands(self, kind: int, message: bytes, now: float) -> Peer | None:
-        """Return whose handshake goes on."""
+        """Process a handshake message, and return its peer if it was accepted."""
         if self._me is None or not self._handshakes_left:
             return None
         if kind == INITIATION and is_meant_for(public_of(self._me), message):
@@ -114,7 +114,7 @@ class Tunnel:
         return None
 
     def tick(self, now: float) -> None:
-        """Do what is due. To be called every second."""
+        """Run the timers. Must be called every second."""
         self._handshakes_left = HANDSHAKES_A_SECOND
         for peer in self.peers.values():
             peer.tick(now)

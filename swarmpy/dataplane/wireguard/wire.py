@@ -1,4 +1,4 @@
-"""The UDP socket between nodes. Datagrams of one size cross into the kernel together."""
+"""The UDP socket between nodes. Datagrams of equal size are batched with GSO and GRO."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from typing import Final
 from swarmpy.dataplane.wireguard.peer import Endpoint
 
 UDP_SEGMENT, UDP_GRO = 103, 104
-"""linux/udp.h: cut this into datagrams of one size; give me such datagrams in one piece."""
+"""From linux/udp.h: segmentation offload for sending, and coalescing for receiving."""
 TOGETHER_MAX: Final = 40
-"""Datagrams of 1,500 bytes that are no more than 65,507 together."""
+"""Datagrams per batch. At 1,500 bytes each, they stay below the UDP limit of 65,507 bytes."""
 BUFFER_BYTES: Final = 4 << 20
-"""What may wait in each direction. Raised: bursts lose less, and packets wait longer."""
+"""Socket buffer size per direction. Larger buffers lose less in bursts but add latency."""
 LOST: Final = frozenset({
     errno.EAGAIN, errno.ENOBUFS, errno.ECONNREFUSED, errno.ENETUNREACH, errno.EHOSTUNREACH,
     errno.EPERM, errno.EACCES, errno.ENETDOWN,
 })  # fmt: skip
-"""A datagram that cannot be sent now is a lost one, as on any network."""
+"""Errors on which a datagram is simply dropped, as on any network."""
 
 
 class Wire:
     def __init__(self, address: str, port: int) -> None:
-        """Raises OSError: the port is taken, or the address not this machine's."""
+        """Raises OSError if the port is in use or the address is not local."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         self._socket = socket.socket(family, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
@@ -42,12 +42,12 @@ class Wire:
         return self._socket.fileno()
 
     def send(self, datagrams: list[bytes], endpoint: Endpoint) -> None:
-        """Send them in order; what cannot be sent is lost."""
+        """Send datagrams in order, dropping those that cannot be sent."""
         start = 0
         while start < len(datagrams):
             size = len(datagrams[start])
             end = start + 1
-            # Only the last one of those that are sent together may be shorter.
+            # Only the last datagram of a batch may be shorter.
             while end < len(datagrams) and end - start < TOGETHER_MAX and size <= 1500:
                 end += 1
                 if len(datagrams[end - 1]) != size:
@@ -68,11 +68,11 @@ class Wire:
                 return
             if len(datagrams) == 1:
                 raise
-            for one in datagrams:  # a kernel, or a way, that does not cut
+            for one in datagrams:  # the kernel or the route does not support GSO
                 self._send_together([one], size, endpoint)
 
     def receive(self) -> Iterator[tuple[memoryview, Endpoint]]:
-        """Yield what one look finds, to be used at once; nothing when nothing is there."""
+        """Yield the datagrams from one read, if any. They are valid only until the next read."""
         try:
             length, more, _, source = self._socket.recvmsg_into([self._buffer], 64)
         except OSError as error:

@@ -1,7 +1,7 @@
-"""A small swarm of two stacks, as one node is told of it.
+"""Sample services in two stacks, as one node receives them.
 
-network front   shop_web (address of its own), shop_db, blog_web, lone
-network back    shop_db (stateful, its tasks' addresses), shop_cache (alias "store")
+network front   shop_web (with a VIP), shop_db, blog_web, lone
+network back    shop_db (stateful, headless), shop_cache (alias "store")
 network far     secret
 """
 
@@ -28,7 +28,7 @@ def service(
     ports: Iterable[PortConfig] = (),
     stateful: bool = False,
 ) -> ServiceEndpoints:
-    """Return a service; `networks` gives the last byte of its own address, 0 for none."""
+    """Return a service. `networks` gives the last byte of its VIP on each, or 0 for none."""
     short = name.removeprefix(f"{stack}_")
     return ServiceEndpoints(
         id=f"id-{name}",

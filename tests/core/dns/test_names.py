@@ -1,4 +1,4 @@
-"""What each form of a name means, to whom."""
+"""How each form of DNS name resolves for different clients."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 from tests.core.dns.name_world import ALONE, BLOG, BOOK, NETS, SERVICES, SHOP, service, task
 
 BALANCER = service("shop_web", "shop", {"front": 240}, [13])
-"""Called as a service is, and leads to one of its tasks."""
+"""Has the same name as a service, and selects one of its tasks."""
 BALANCER.balancer.ports.add(name="http", port=80, targets={"shop_web-13": 8080})
 NOT_OURS = None
 NOTHING = Answer()
@@ -40,74 +40,74 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
 @pytest.mark.parametrize(
     ("asker", "name", "expected"),
     [
-        pytest.param(SHOP, "web", a("10.1.0.200"), id="a service of the own stack"),
+        pytest.param(SHOP, "web", a("10.1.0.200"), id="service in the same stack"),
         pytest.param(BLOG, "web", a("10.1.0.202"), id="the same name in another stack"),
         pytest.param(BLOG, "web.shop", a("10.1.0.200"), id="with its stack"),
-        pytest.param(BLOG, "shop_web", a("10.1.0.200"), id="its whole name"),
-        pytest.param(ALONE, "lone", a("10.1.0.205"), id="of no stack"),
-        pytest.param(ALONE, "lone.default", a("10.1.0.205"), id="of no stack, in full"),
-        pytest.param(SHOP, "lone", a("10.1.0.205"), id="of no stack, from a stack"),
-        pytest.param(ALONE, "web", a("10.1.0.202", "10.1.0.200"), id="nobody's own: all of them"),
-        pytest.param(SHOP, "WeB.ShOp", a("10.1.0.200"), id="in any case"),
+        pytest.param(BLOG, "shop_web", a("10.1.0.200"), id="full name"),
+        pytest.param(ALONE, "lone", a("10.1.0.205"), id="stackless"),
+        pytest.param(ALONE, "lone.default", a("10.1.0.205"), id="stackless, qualified"),
+        pytest.param(SHOP, "lone", a("10.1.0.205"), id="stackless, from a stack"),
+        pytest.param(ALONE, "web", a("10.1.0.202", "10.1.0.200"), id="ambiguous: all matches"),
+        pytest.param(SHOP, "WeB.ShOp", a("10.1.0.200"), id="mixed case"),
         pytest.param(SHOP, "tasks.web", WEB_TASKS, id="its tasks"),
         pytest.param(BLOG, "tasks.web.shop", WEB_TASKS, id="its tasks, with its stack"),
-        pytest.param(BLOG, "tasks.shop_web", WEB_TASKS, id="its tasks, by its whole name"),
-        pytest.param(SHOP, "db", DB_TASKS, id="without an address of its own"),
+        pytest.param(BLOG, "tasks.shop_web", WEB_TASKS, id="its tasks, by full name"),
+        pytest.param(SHOP, "db", DB_TASKS, id="without a VIP"),
         pytest.param(SHOP, "store", a("10.2.0.201"), id="an alias"),
-        pytest.param(BLOG, "site", a("10.1.0.204", "10.1.0.203"), id="an alias that two share"),
+        pytest.param(BLOG, "site", a("10.1.0.204", "10.1.0.203"), id="shared alias"),
         pytest.param(SHOP, "tasks.store", a("10.2.0.31"), id="tasks by an alias"),
         pytest.param(SHOP, "db-0", a("10.1.0.21"), id="a task by its name"),
-        pytest.param(SHOP, "shop_db-1", a("10.1.0.22"), id="a task by its whole name"),
+        pytest.param(SHOP, "shop_db-1", a("10.1.0.22"), id="a task by its full name"),
         pytest.param(SHOP, "db-1.db", a("10.1.0.22"), id="a task of a service"),
         pytest.param(BLOG, "db-1.db.shop", a("10.1.0.22"), id="a task of a stack's service"),
         pytest.param(SHOP, "10-1-0-12.web", a("10.1.0.12"), id="a task by its address"),
-        pytest.param(BLOG, "web.shop.svc", a("10.1.0.200"), id="as Kubernetes shortens it"),
-        pytest.param(BLOG, "web.shop.svc.cluster.local", a("10.1.0.200"), id="as Kubernetes does"),
-        pytest.param(BLOG, "lone.default.svc.cluster.local", a("10.1.0.205"), id="of none"),
+        pytest.param(BLOG, "web.shop.svc", a("10.1.0.200"), id="short Kubernetes form"),
+        pytest.param(BLOG, "web.shop.svc.cluster.local", a("10.1.0.200"), id="Kubernetes FQDN"),
+        pytest.param(BLOG, "lone.default.svc.cluster.local", a("10.1.0.205"), id="default"),
         pytest.param(BLOG, "db.shop.svc.cluster.local", DB_TASKS, id="headless"),
         pytest.param(BLOG, "db-0.db.shop.svc.cluster.local", a("10.1.0.21"), id="a pod by name"),
         pytest.param(BLOG, "10-1-0-11.web.shop.svc.cluster.local", a("10.1.0.11"), id="a pod"),
         pytest.param(BLOG, "10-1-0-11.shop.pod.cluster.local", a("10.1.0.11"), id="by address"),
         pytest.param(ALONE, "idle", NOTHING, id="without any ready task"),
-        pytest.param(ALONE, "asleep", a("10.1.0.206"), id="its own address needs no task"),
+        pytest.param(ALONE, "asleep", a("10.1.0.206"), id="VIP without tasks"),
         pytest.param(SHOP, "cluster.local", NOTHING, id="the domain itself"),
         pytest.param(SHOP, "shop.svc.cluster.local", NOTHING, id="a namespace"),
         pytest.param(SHOP, "nosuch.svc.cluster.local", NO_SUCH_NAME, id="no such namespace"),
         pytest.param(SHOP, "no.shop.svc.cluster.local", NO_SUCH_NAME, id="no such service"),
-        pytest.param(SHOP, "web.cluster.local", NO_SUCH_NAME, id="no form of Kubernetes"),
-        pytest.param(BLOG, "10-1-0-11.blog.pod.cluster.local", NO_SUCH_NAME, id="another's pod"),
+        pytest.param(SHOP, "web.cluster.local", NO_SUCH_NAME, id="not a Kubernetes form"),
+        pytest.param(BLOG, "10-1-0-11.blog.pod.cluster.local", NO_SUCH_NAME, id="wrong stack"),
         pytest.param(SHOP, "web.shop.svc.cluster.local.example", NOT_OURS, id="another domain"),
-        pytest.param(SHOP, "secret", NOT_OURS, id="on a network that the asker is not on"),
-        pytest.param(BLOG, "store", NOT_OURS, id="an alias on such a network"),
-        pytest.param(SHOP, "secret.default.svc.cluster.local", NO_SUCH_NAME, id="the same in full"),
-        pytest.param(SHOP, "example.com", NOT_OURS, id="somebody else's"),
-        pytest.param(SHOP, "tasks.example", NOT_OURS, id="tasks of nothing"),
+        pytest.param(SHOP, "secret", NOT_OURS, id="on another network"),
+        pytest.param(BLOG, "store", NOT_OURS, id="alias on another network"),
+        pytest.param(SHOP, "secret.default.svc.cluster.local", NO_SUCH_NAME, id="unreachable FQDN"),
+        pytest.param(SHOP, "example.com", NOT_OURS, id="external name"),
+        pytest.param(SHOP, "tasks.example", NOT_OURS, id="tasks of an unknown service"),
         pytest.param(SHOP, "", NOT_OURS, id="the root"),
         pytest.param(SHOP, ".", NOT_OURS, id="only a dot"),
         pytest.param(SHOP, "a." * 200, NO_SUCH_NAME, id="too long"),
     ],
 )  # fmt: skip
-def test_a_name_means(asker: Asker, name: str, expected: Answer | None) -> None:
+def test_name_resolution(asker: Asker, name: str, expected: Answer | None) -> None:
     assert answer(BOOK, asker, name, "A") == expected
 
 
 @pytest.mark.parametrize("kind", ["AAAA", "MX", "TXT", "PTR", "SRV"])
-def test_a_name_that_exists_has_no_records_of_other_kinds(kind: str) -> None:
+def test_an_existing_name_has_no_records_of_other_types(kind: str) -> None:
     assert answer(BOOK, SHOP, "web", kind) == NOTHING
 
 
-def test_of_two_networks_the_asker_s_first_is_taken() -> None:
+def test_the_clients_first_shared_network_is_used() -> None:
     turned = Asker(("back", "front"), "shop")
     assert answer(BOOK, turned, "tasks.db", "A") == a("10.2.0.21", "10.2.0.22")
 
 
-def test_the_domain_can_be_another() -> None:
+def test_the_cluster_domain_is_configurable() -> None:
     book = Book(SERVICES, domain="Swarm.Example.")
     assert answer(book, BLOG, "web.shop.svc.swarm.example", "A") == a("10.1.0.200")
     assert answer(book, BLOG, "web.shop.svc.cluster.local", "A") is NOT_OURS
 
 
-# --- ports
+# --- SRV records
 
 
 def srv(port: int, *names: str) -> tuple[ServiceRecord, ...]:
@@ -118,7 +118,7 @@ def srv(port: int, *names: str) -> tuple[ServiceRecord, ...]:
     ("name", "expected"),
     [
         pytest.param("_http._tcp.web.shop.svc.cluster.local",
-                     srv(8080, "web.shop.svc.cluster.local"), id="a service's own address"),
+                     srv(8080, "web.shop.svc.cluster.local"), id="VIP"),
         pytest.param("_stats._udp.web", srv(8125, "web.shop.svc.cluster.local"), id="udp"),
         pytest.param("_s1ap._sctp.web", srv(36412, "web.shop.svc.cluster.local"), id="sctp"),
         pytest.param("_8080._tcp.web", srv(8080, "web.shop.svc.cluster.local"), id="by its number"),
@@ -129,14 +129,14 @@ def srv(port: int, *names: str) -> tuple[ServiceRecord, ...]:
         pytest.param("_http._tcp.no.shop.svc.cluster.local", None, id="no such service"),
     ],
 )  # fmt: skip
-def test_ports_have_names(name: str, expected: tuple[ServiceRecord, ...] | None) -> None:
+def test_srv_records(name: str, expected: tuple[ServiceRecord, ...] | None) -> None:
     said = answer(BOOK, SHOP, name, "SRV")
     assert said == NO_SUCH_NAME if expected is None else said is not None
     assert said is not None
     assert said.records == (expected or ())
 
 
-def test_a_port_comes_with_the_addresses_of_its_hosts() -> None:
+def test_srv_answers_include_the_target_addresses() -> None:
     said = answer(BOOK, SHOP, "_http._tcp.db", "SRV")
     assert said is not None
     for name, record in said.further:
@@ -146,7 +146,7 @@ def test_a_port_comes_with_the_addresses_of_its_hosts() -> None:
     ]
 
 
-# --- addresses
+# --- PTR records
 
 
 @pytest.mark.parametrize(
@@ -157,9 +157,9 @@ def test_a_port_comes_with_the_addresses_of_its_hosts() -> None:
         (SHOP, "10.2.0.22", "db-1.db.shop.svc.cluster.local"),
         (ALONE, "10.1.0.51", "10-1-0-51.lone.default.svc.cluster.local"),
     ],
-    ids=["a service", "a task", "a task with a name", "of no stack"],
+    ids=["a service", "a task", "a task with a name", "stackless"],
 )
-def test_an_address_is_called(asker: Asker, address: str, expected: str) -> None:
+def test_ptr_records(asker: Asker, address: str, expected: str) -> None:
     said = answer(BOOK, asker, reverse_name(address), "PTR")
     assert said == Answer((PointerRecord(expected),))
 
@@ -167,54 +167,52 @@ def test_an_address_is_called(asker: Asker, address: str, expected: str) -> None
 @pytest.mark.parametrize(
     ("asker", "name", "expected"),
     [
-        pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NO_SUCH_NAME, id="nobody's, on our network"),
-        pytest.param(SHOP, "61.0.3.10.in-addr.arpa", NOT_OURS, id="on a network out of reach"),
-        pytest.param(SHOP, "1.1.1.1.in-addr.arpa", NOT_OURS, id="of the world"),
+        pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NO_SUCH_NAME, id="unassigned, own network"),
+        pytest.param(SHOP, "61.0.3.10.in-addr.arpa", NOT_OURS, id="on another network"),
+        pytest.param(SHOP, "1.1.1.1.in-addr.arpa", NOT_OURS, id="external"),
         pytest.param(SHOP, "1.10.in-addr.arpa", NOT_OURS, id="half an address"),
         pytest.param(SHOP, "300.0.1.10.in-addr.arpa", NOT_OURS, id="no address"),
         pytest.param(SHOP, "b.a.ip6.arpa", NOT_OURS, id="half an IPv6 address"),
     ],
 )
-def test_these_addresses_have_no_name_here(
-    asker: Asker, name: str, expected: Answer | None
-) -> None:
+def test_reverse_names_without_a_record(asker: Asker, name: str, expected: Answer | None) -> None:
     assert answer(BOOK, asker, name, "PTR") == expected
 
 
 @given(st.ip_addresses())
-def test_every_address_can_be_asked_for(address: object) -> None:
+def test_reverse_names_round_trip(address: object) -> None:
     assert address_in(reverse_name(str(address))) == str(address)
 
 
-# --- who asks
+# --- client scopes
 
 
-def test_a_task_of_the_node_asks_from_its_address() -> None:
+def test_a_local_task_is_identified_by_its_address() -> None:
     book = Book(SERVICES, [task(90), task(91, service_id="id-lone")])
     assert book.asker("front", "10.1.0.90") == Asker(("front",), "shop")
     assert book.asker("front", "10.1.0.91") == Asker(("front",))
 
 
-def test_a_task_of_another_node_on_the_same_engine_asks_too() -> None:
+def test_a_task_of_another_node_on_the_same_engine_is_identified() -> None:
     assert BOOK.asker("front", "10.1.0.21") == Asker(("front", "back"), "shop")
 
 
-def test_whoever_else_is_on_the_network_sees_it_alone() -> None:
+def test_an_unknown_client_on_a_network_sees_only_that_network() -> None:
     assert BOOK.asker("front", "10.1.0.77") == Asker(("front",))
 
 
-def test_nobody_asks_from_outside() -> None:
+def test_a_client_outside_the_network_has_no_scope() -> None:
     assert BOOK.asker("front", "192.168.7.7") is None
     assert BOOK.asker("unknown", "10.1.0.77") is None
 
 
-def test_a_task_that_has_ended_asks_no_more() -> None:
+def test_an_exited_task_loses_its_scope() -> None:
     ended = task(90)
     ended.status.CopyFrom(TaskStatus(state=TASK_STATE_FAILED))
     assert Book(SERVICES, [ended]).asker("front", "10.1.0.90") == Asker(("front",))
 
 
-# --- always
+# --- properties
 
 NAMES = st.sampled_from(["web", "db", "api", "db-0", "tasks"])
 STACKS = st.sampled_from(["", "shop", "blog", "web"])
@@ -252,7 +250,7 @@ def _addresses(said: Answer | None) -> list[str]:
 
 
 @given(swarms(), ASKERS, ASKED)
-def test_nobody_is_told_of_a_network_that_it_is_not_on(
+def test_answers_contain_only_addresses_on_the_clients_networks(
     services: list[ServiceEndpoints], asker: Asker, name: str
 ) -> None:
     for address in _addresses(answer(Book(services), asker, name, "A")):
@@ -260,13 +258,15 @@ def test_nobody_is_told_of_a_network_that_it_is_not_on(
 
 
 @given(swarms(), ASKERS, ASKED)
-def test_case_means_nothing(services: list[ServiceEndpoints], asker: Asker, name: str) -> None:
+def test_names_are_case_insensitive(
+    services: list[ServiceEndpoints], asker: Asker, name: str
+) -> None:
     book = Book(services)
     assert answer(book, asker, name.upper(), "A") == answer(book, asker, name, "A")
 
 
 @given(swarms(), ASKERS, ASKED)
-def test_what_an_address_is_called_leads_back_to_it(
+def test_ptr_names_resolve_back_to_their_address(
     services: list[ServiceEndpoints], asker: Asker, name: str
 ) -> None:
     book = Book(services)
@@ -278,7 +278,7 @@ def test_what_an_address_is_called_leads_back_to_it(
         assert address in _addresses(answer(book, asker, pointer.name, "A"))
 
 
-def test_a_load_balancer_is_meant_before_the_service_that_is_called_so() -> None:
+def test_a_load_balancer_takes_precedence_over_a_service_with_the_same_name() -> None:
     book = Book([*SERVICES, BALANCER])
     for name in ("web", "web.shop", "shop_web", "web.shop.svc.cluster.local"):
         assert answer(book, SHOP, name, "A") == a("10.1.0.240")
@@ -287,7 +287,7 @@ def test_a_load_balancer_is_meant_before_the_service_that_is_called_so() -> None
 
 
 @pytest.mark.parametrize(("own", "expected"), [("10.1.0.240", 80), ("", 8080)])
-def test_a_port_of_a_load_balancer_is_that_of_its_address_or_else_of_its_tasks(
+def test_srv_uses_the_load_balancer_port_with_a_vip_and_the_target_port_without(
     own: str, expected: int
 ) -> None:
     balancer = ServiceEndpoints()
@@ -305,9 +305,9 @@ def test_a_port_of_a_load_balancer_is_that_of_its_address_or_else_of_its_tasks(
         ("web.shop.svc.cluster.local.", a("10.1.0.200")),
         ("alias.shop", Answer(instead="alias.shop")),
     ],
-    ids=["of-the-world", "of-the-swarm", "itself"],
+    ids=["external", "in-cluster", "itself"],
 )
-def test_a_name_may_stand_for_another_one(stands_for: str, expected: Answer) -> None:
+def test_external_names_are_aliases(stands_for: str, expected: Answer) -> None:
     alias = service("shop_alias", "shop", {"front": 0})
     alias.balancer.SetInParent()
     alias.external_name = stands_for

@@ -1,4 +1,4 @@
-"""Which task a client meets."""
+"""Session affinity by rendezvous hashing."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ TASKS = st.sets(st.integers(0, 50), min_size=2, max_size=12)
 
 
 @given(TASKS)
-def test_only_clients_of_who_left_move(tasks: set[int]) -> None:
+def test_only_clients_of_a_removed_task_move(tasks: set[int]) -> None:
     left = min(tasks)
     before, after = by_client(tasks), by_client(tasks - {left})
     assert all(was in (now, left) for was, now in zip(before, after, strict=True))
 
 
 @given(TASKS)
-def test_everybody_gets_clients(tasks: set[int]) -> None:
+def test_every_task_gets_a_share_of_clients(tasks: set[int]) -> None:
     shares = [by_client(tasks).count(task) for task in tasks]
     assert sum(shares) == SLOTS
     assert min(shares) > SLOTS / len(tasks) / 4

@@ -1,4 +1,4 @@
-"""Load balancers that stand apart: who is behind them, and what nodes are told."""
+"""Standalone load balancers: task selection, and the endpoints sent to nodes."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def task(
     state: TaskState.ValueType = TASK_STATE_RUNNING,
     unready: bool = False,
 ) -> Task:
-    """Return a task on node n1 or n2 with a port called http."""
+    """Return a task on node n1 or n2 with a port named http."""
     row = Task(
         id=f"t{number}",
         node_id=f"n{number % 2 + 1}",
@@ -90,11 +90,11 @@ HTTP = BalancedPort(name="http", port=80, target_name="http")
     ],
     ids=["one", "all", "one-of-two", "unknown", "none"],
 )
-def test_a_task_is_selected_that_has_all_labels(selector: dict[str, str], expected: bool) -> None:
+def test_a_task_is_selected_if_it_has_all_labels(selector: dict[str, str], expected: bool) -> None:
     assert has_labels(LoadBalancerSpec(selector=selector), task(1)) is expected
 
 
-def test_only_ready_tasks_are_asked_unless_others_are_wanted_too() -> None:
+def test_only_ready_tasks_get_traffic_unless_unready_is_set() -> None:
     unready, leaving = task(1, unready=True), task(2)
     leaving.desired_state = TASK_STATE_SHUTDOWN
     starting = task(3, state=TASK_STATE_PREPARING)
@@ -115,11 +115,11 @@ def test_only_ready_tasks_are_asked_unless_others_are_wanted_too() -> None:
     ],
     ids=["same", "other", "named", "unknown"],
 )
-def test_a_port_leads_to_a_port_of_each_task(port: BalancedPort, expected: int) -> None:
+def test_a_port_maps_to_a_target_port(port: BalancedPort, expected: int) -> None:
     assert target_of(port, task(1)) == expected
 
 
-def test_a_port_of_the_address_leads_to_what_each_task_calls_so() -> None:
+def test_a_named_target_port_is_resolved_per_task() -> None:
     tasks = [task(1), task(2, http=9090)]
     dns = BalancedPort(port=53, protocol=PROTOCOL_UDP)
     told = balancer_endpoints(balancer(HTTP, dns, app="web"), tasks, NODES, lambda _: FRONT)
@@ -133,7 +133,7 @@ def test_a_port_of_the_address_leads_to_what_each_task_calls_so() -> None:
     assert not table.endpoints
 
 
-def test_a_published_port_leads_to_the_tasks_nodes() -> None:
+def test_a_published_port_maps_to_the_node_ports_of_tasks() -> None:
     published = BalancedPort(port=80, target_name="http", published=8000)
     row = balancer(published, app="web")
     told = balancer_endpoints(row, [task(1), task(2, http=9090)], NODES, lambda _: None)
@@ -141,7 +141,7 @@ def test_a_published_port_leads_to_the_tasks_nodes() -> None:
     assert [(one.task_id, one.port) for one in endpoints] == [("t1", 30001), ("t2", 30002)]
 
 
-def test_tasks_of_some_weight_stand_there_as_often() -> None:
+def test_endpoints_are_repeated_by_weight() -> None:
     published = BalancedPort(port=80, target_name="http", published=8000)
     row = balancer(published, app="web")
     row.spec.weights.add(label="color", value="blue", weight=3)
@@ -161,7 +161,7 @@ def test_tasks_of_some_weight_stand_there_as_often() -> None:
     assert told == (*["10.5.0.1"] * 3, "10.5.0.2")
 
 
-def test_only_tasks_of_the_node_that_was_asked_may_be_wanted() -> None:
+def test_local_only_uses_only_the_nodes_own_tasks() -> None:
     row = balancer(BalancedPort(port=80, target_name="http", published=8000), app="web")
     row.spec.client_address = CLIENT_ADDRESS_LOCAL_ONLY
     row.spec.affinity_s = 1
@@ -176,44 +176,49 @@ def test_only_tasks_of_the_node_that_was_asked_may_be_wanted() -> None:
     ("row", "tasks", "expected"),
     [
         (balancer(HTTP, app="web"), [task(1)], ""),
-        (balancer(HTTP), [], "it selects nobody: it has no selector"),
+        (balancer(HTTP), [], "it has no selector, so it selects no tasks"),
         (balancer(HTTP, app="web"), [], "no task has the labels app=web"),
         (
             balancer(HTTP, app="web"),
             [task(1, state=TASK_STATE_PREPARING)],
-            "none of 1 tasks with app=web gets connections: blue.1 does not run yet",
+            "no task with app=web receives connections (1 selected): blue.1 is not running yet",
         ),
         (
             balancer(BalancedPort(port=80, target_name="admin"), app="web"),
             [task(1)],
-            "no task behind it has a port called admin",
+            "no selected task has a port named admin",
         ),
         (
             balancer(BalancedPort(port=80, published=8000), app="web"),
             [task(1)],
-            "published port 8000/tcp reaches nobody: the tasks' services do not name 80/tcp among "
-            "their ports",
+            "published port 8000/tcp has no endpoints: the services of the selected tasks do not "
+            "declare port 80/tcp",
         ),
     ],
-    ids=["none", "no-selector", "nobody", "not-ready", "no-port", "not-published"],
+    ids=["none", "no-selector", "no-tasks", "not-ready", "no-port", "not-published"],
 )
-def test_it_is_said_why_nobody_answers(row: LoadBalancer, tasks: list[Task], expected: str) -> None:
+def test_missing_endpoints_are_explained(
+    row: LoadBalancer, tasks: list[Task], expected: str
+) -> None:
     assert trouble(row, tasks, ["f"]) == expected
 
 
-def test_it_is_said_that_nobody_has_a_weight() -> None:
+def test_zero_weights_are_explained() -> None:
     row = balancer(HTTP, app="web")
     row.spec.weights.add(label="color", value="blue", weight=0)
-    why = "none of 1 tasks with app=web gets connections: blue.1 has weight 0"
+    why = "no task with app=web receives connections (1 selected): blue.1 has weight 0"
     assert trouble(row, [task(1)], ["f"]) == why
 
 
-def test_tasks_on_other_networks_are_no_help() -> None:
+def test_tasks_on_other_networks_are_explained() -> None:
     row = balancer(HTTP, app="web")
-    assert trouble(row, [task(1)], ["g"]) == "the tasks with app=web are on none of its networks"
+    assert (
+        trouble(row, [task(1)], ["g"])
+        == "the tasks with app=web are not attached to any of its networks"
+    )
 
 
-def test_ports_answer_at_external_addresses_by_their_own_number() -> None:
+def test_external_addresses_use_the_load_balancers_port_number() -> None:
     published = BalancedPort(port=80, target=8080, published=30000, addresses=["203.0.113.7"])
     row = balancer(published, app="web")
     told = balancer_endpoints(row, [task(1)], NODES, lambda _: FRONT)
@@ -235,7 +240,7 @@ def test_ports_answer_at_external_addresses_by_their_own_number() -> None:
     ],
     ids=["long", "rooted", "empty label", "long label", "too long"],
 )
-def test_an_external_name_is_any_that_can_be_asked_for(name: str, is_valid: bool) -> None:
+def test_an_external_name_must_be_a_valid_dns_name(name: str, is_valid: bool) -> None:
     faults = Faults()
     check_balancer(LoadBalancerSpec(name="db", external_name=name), faults)
     assert (not faults.lines) == is_valid

@@ -1,4 +1,4 @@
-"""What a node keeps up to date change by change is what it would make anew of everything."""
+"""Incremental updates give the same result as recomputing from scratch."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def endpoint(task: int, is_ready: bool) -> GossipEndpoint:
 
 
 def after(told: dict[str, ServiceEndpoints], news: Any) -> dict[str, ServiceEndpoints]:
-    """Return what managers tell after a balancer, or the id of one that goes."""
+    """Return the managers' endpoints after an update, or after a removal given as an id."""
     if isinstance(news, str):
         return {key: one for key, one in told.items() if key != news}
     return {**told, news.id: news}
@@ -55,14 +55,14 @@ HEARD = st.lists(st.builds(endpoint, TASKS, st.booleans()), unique_by=lambda one
 
 
 @given(MAPPINGS, MAPPINGS)
-def test_each_key_that_differs_is_found_once(old: dict[str, Any], new: dict[str, Any]) -> None:
+def test_each_changed_key_is_found_once(old: dict[str, Any], new: dict[str, Any]) -> None:
     for other in (new, old | new):
         differing = [key for key in "abcd" if old.get(key) != other.get(key)]
         assert sorted(changed_keys(old, other)) == differing
 
 
 @given(st.lists(st.tuples(MAPPINGS, st.integers(1, 2))))
-def test_what_is_derived_follows_and_what_was_stays(steps: list[Any]) -> None:
+def test_derived_mappings_follow_their_source_and_keep_earlier_results(steps: list[Any]) -> None:
     derived = Derived[str, list[bool], list[bool]](lambda _key, one, times: one * times or None)
     assert [derived.of(source, times) for source, times in steps] == [
         {key: one * times for key, one in source.items() if one} for source, times in steps
@@ -71,7 +71,7 @@ def test_what_is_derived_follows_and_what_was_stays(steps: list[Any]) -> None:
 
 @settings(max_examples=200)
 @given(st.lists(TOLD, min_size=6))
-def test_a_routing_table_does_not_depend_on_those_before(steps: list[Any]) -> None:
+def test_a_routing_table_does_not_depend_on_earlier_ones(steps: list[Any]) -> None:
     tables, told = RoutingTables(), dict[str, ServiceEndpoints]()
     for news in steps:
         told = after(told, news)
@@ -80,7 +80,7 @@ def test_a_routing_table_does_not_depend_on_those_before(steps: list[Any]) -> No
 
 @settings(max_examples=200)
 @given(st.lists(TOLD | st.tuples(HEARD, st.sets(st.just("n1"))), min_size=6))
-def test_corrections_are_those_of_all_that_was_told_and_heard(steps: list[Any]) -> None:
+def test_incremental_gossip_corrections_match_a_full_recomputation(steps: list[Any]) -> None:
     corrections, told = Corrections(), dict[str, ServiceEndpoints]()
     ready: dict[str, list[GossipEndpoint]] = {}
     away, ever, listed = set[str](), set[str](), set[str]()
@@ -97,7 +97,7 @@ def test_corrections_are_those_of_all_that_was_told_and_heard(steps: list[Any]) 
         assert corrections.of(told) == {one.id: one for one in anew}
 
 
-def test_nothing_is_made_anew_of_a_service_that_has_not_changed() -> None:
+def test_entries_of_an_unchanged_service_are_reused() -> None:
     corrections, tables = Corrections(), RoutingTables()
     told = {"a": balancer("a", 1, {2}), "b": balancer("b", 2, {1})}
     before = tables.next(corrections.of(told), HERE).virtual

@@ -22,22 +22,22 @@ BOTH = Network(subnet="10.1.0.0/24", ipv6_subnet="fd00:1::/64")
 NETWORKS = DualStack.of([Network(subnet="10.2.0.0/24"), BOTH, Network()])
 
 
-def test_the_ipv6_address_is_as_far_from_the_beginning() -> None:
+def test_the_ipv6_address_has_the_same_offset() -> None:
     assert twin_in("10.20.0.254", "10.20.0.0/24", "fd00:5::/64") == "fd00:5::fe"
     assert NETWORKS.ipv6("10.1.0.7") == "fd00:1::7"
     assert NETWORKS.ipv6("10.2.0.7") == ""
     assert NETWORKS.ipv4("fd00:2::7") == ""
-    assert NETWORKS.ipv4("fd00:1::100") == "", "a /24 ends there"
+    assert NETWORKS.ipv4("fd00:1::100") == "", "outside the /24"
 
 
 @given(number=st.integers(0, 2**24 - 1))
-def test_from_either_address_the_other_is_found(number: int) -> None:
+def test_address_mapping_round_trips(number: int) -> None:
     networks = DualStack((("10.0.0.0/8", "fd00::/104"),))
     address = str(IPv4Network("10.0.0.0/8")[number])
     assert networks.ipv4(networks.ipv6(address)) == address
 
 
-def test_a_network_that_asks_for_none_gets_a_subnet_that_nobody_else_has() -> None:
+def test_a_network_without_a_requested_subnet_gets_a_unique_local_one() -> None:
     first, second = (Network(id=one, spec=NetworkSpec(ipv6=True)) for one in ("a", "b"))
     assert ipv6_subnet_of(first).startswith("fd")
     assert ipv6_subnet_of(first).endswith("::/64")
@@ -59,13 +59,13 @@ def test_no_two_networks_share_ipv6_addresses(asked: str, expected: tuple[str, s
     assert overlap_of(NetworkSpec(name="other", ipv6_subnet=asked), BOTH) == expected
 
 
-def test_names_mean_ipv6_addresses_where_there_are_any() -> None:
+def test_aaaa_records_exist_on_dual_stack_networks() -> None:
     def said(name: str, kind: str = "AAAA") -> Answer | None:
         return answer(Book(SERVICES, dual_stack=NETWORKS), SHOP, name, kind)
 
     tasks = Answer(tuple(AddressRecord(f"fd00:1::{number}") for number in ("b", "c", "d")))
     assert said("tasks.web") == tasks
-    assert said("web") == tasks, "nobody answers at its own address"
+    assert said("web") == tasks, "VIPs are IPv4 only"
     assert said("store") == Answer(), "on a network without IPv6"
     assert said(reverse_name("fd00:1::15"), "PTR") == Answer(
         (PointerRecord("db-0.db.shop.svc.cluster.local"),)
@@ -84,7 +84,7 @@ def test_names_mean_ipv6_addresses_where_there_are_any() -> None:
         ("192.0.2.0/24", []),
     ],
 )
-def test_policies_mean_the_ipv6_addresses_of_whom_they_name(ipv4: str, ipv6: list[str]) -> None:
+def test_policies_include_the_corresponding_ipv6_addresses(ipv4: str, ipv6: list[str]) -> None:
     guard = Guard(addresses=["10.1.0.1", "10.2.0.1"], ingress=[Opening(subnets=[ipv4])])
     both = NETWORKS.guarded(guard)
     assert both.addresses == ["10.1.0.1", "10.2.0.1", "fd00:1::1"]

@@ -1,4 +1,4 @@
-"""Routes follow what neighbours tell, as far as they know better than managers."""
+"""Gossip corrects the endpoints that the managers last reported."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 
 
 def balancer(**node_of: str) -> ServiceEndpoints:
-    """Return what managers tell of service s, with `task=node`."""
+    """Return the managers' endpoints for service s, given as `task=node`."""
     backends = [
         Backend(task_id=task, node_id=node, host=HOSTS[node], port=4000)
         for task, node in node_of.items()
@@ -63,15 +63,15 @@ TOLD = balancer(a="n1", b="n2")
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        pytest.param(Heard(), ["a", "b"], id="nothing was heard"),
+        pytest.param(Heard(), ["a", "b"], id="no gossip"),
         pytest.param(heard(endpoint("a", "n1"), endpoint("b", "n2")), ["a", "b"], id="all agree"),
-        pytest.param(heard(endpoint("a", "n1")), ["a", "b"], id="one was never heard of"),
+        pytest.param(heard(endpoint("a", "n1")), ["a", "b"], id="one never gossiped"),
         pytest.param(heard(endpoint("a", "n1"), ever={"b"}), ["a"], id="one has ended"),
-        pytest.param(heard(endpoint("a", "n1"), away={"n2"}), ["a"], id="a node is away"),
-        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all are gone: believe managers"),
+        pytest.param(heard(endpoint("a", "n1"), away={"n2"}), ["a"], id="a node is down"),
+        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
         pytest.param(heard(endpoint("c", "n3")), ["a", "b", "c"], id="one that is new"),
         pytest.param(
-            heard(endpoint("c", "n3"), listed={"c"}), ["a", "b"], id="one that managers took out"
+            heard(endpoint("c", "n3"), listed={"c"}), ["a", "b"], id="removed by managers"
         ),
         pytest.param(
             heard(endpoint("c", "n3", service="other")), ["a", "b"], id="one of another service"
@@ -80,16 +80,16 @@ TOLD = balancer(a="n1", b="n2")
         pytest.param(heard(endpoint("c", "n9")), ["a", "b"], id="one on a node without address"),
     ],
 )
-def test_these_tasks_answer(known: Heard, expected: list[str]) -> None:
+def test_backends_follow_gossip(known: Heard, expected: list[str]) -> None:
     assert tasks(corrected([TOLD], known)) == expected
 
 
-def test_where_everybody_agrees_what_managers_said_is_taken_as_it_is() -> None:
+def test_endpoints_are_reused_if_gossip_agrees() -> None:
     known = heard(endpoint("a", "n1"), endpoint("b", "n2"), listed={"a", "b"})
     assert corrected([TOLD], known)[0] is TOLD
 
 
-def test_a_task_that_managers_do_not_know_answers_where_its_node_says() -> None:
+def test_a_task_unknown_to_managers_uses_its_gossiped_port() -> None:
     [said] = corrected([TOLD], heard(endpoint("c", "n3")))
     assert said.frontends[0].backends[-1] == Backend(
         task_id="c", node_id="n3", host="10.0.0.3", port=5000, target=80
@@ -98,7 +98,7 @@ def test_a_task_that_managers_do_not_know_answers_where_its_node_says() -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "desired", "tells"),
+    ("state", "desired", "announced"),
     [
         (TASK_STATE_RUNNING, TASK_STATE_RUNNING, True),
         (TASK_STATE_STARTING, TASK_STATE_RUNNING, False),
@@ -107,19 +107,19 @@ def test_a_task_that_managers_do_not_know_answers_where_its_node_says() -> None:
     ],
     ids=["runs", "starts", "has failed", "is being stopped"],
 )
-def test_a_node_tells_of_tasks_that_run_and_shall(
-    state: TaskState.ValueType, desired: TaskState.ValueType, tells: bool
+def test_a_node_announces_tasks_that_are_running_and_desired_to_run(
+    state: TaskState.ValueType, desired: TaskState.ValueType, announced: bool
 ) -> None:
     ports = [PortBinding(target=53, host_port=4053, protocol=PROTOCOL_UDP)]
     status = TaskStatus(state=state, ports=ports)
     task = Task(id="t", service_id="s", desired_state=desired, status=status)
     told = endpoint_of(task)
-    assert (told is not None) is tells
+    assert (told is not None) is announced
     if told is not None:
         assert (told.task_id, told.service_id, list(told.ports)) == ("t", "s", ports)
 
 
-def test_a_task_without_ports_is_not_told_of() -> None:
+def test_a_task_without_ports_is_not_announced() -> None:
     status = TaskStatus(state=TASK_STATE_RUNNING)
     assert endpoint_of(Task(id="t", desired_state=TASK_STATE_RUNNING, status=status)) is None
 
@@ -142,19 +142,19 @@ A, B = member("a", "n1", "10.5.0.1/24"), member("b", "n2", "10.5.0.2/24")
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        pytest.param(Heard(), ["a", "b"], id="nothing was heard"),
+        pytest.param(Heard(), ["a", "b"], id="no gossip"),
         pytest.param(heard(on_back("a", "n1", "10.5.0.1/24"), ever={"b"}), ["a"], id="one ended"),
         pytest.param(heard(on_back("a", "n1", "10.5.0.1/24"), away={"n2"}), ["a"], id="away"),
-        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all are gone: believe managers"),
+        pytest.param(heard(ever={"a", "b"}), ["a", "b"], id="all gone: keep managers' list"),
         pytest.param(heard(on_back("c", "n3", "10.5.0.3/24")), ["a", "b", "c"], id="a new one"),
         pytest.param(
             heard(on_back("c", "n3", "10.5.0.3/24"), listed={"c"}),
             ["a", "b"],
-            id="one that managers took out",
+            id="removed by managers",
         ),
     ],
 )
-def test_these_tasks_are_members(known: Heard, expected: list[str]) -> None:
+def test_members_follow_gossip(known: Heard, expected: list[str]) -> None:
     network = ServiceNetwork(network_id="back", virtual_address="10.5.0.9")
     told = ServiceEndpoints(id="s", name="web", stack="shop", networks=[network], members=[A, B])
     [said] = corrected([told], known)
@@ -162,7 +162,7 @@ def test_these_tasks_are_members(known: Heard, expected: list[str]) -> None:
     assert (said.name, said.stack, list(said.networks)) == ("web", "shop", [network])
 
 
-def test_a_member_that_managers_do_not_know_has_all_its_addresses() -> None:
+def test_a_member_unknown_to_managers_has_all_its_addresses() -> None:
     front = GossipEndpoint(
         network_id="front", task_id="c", service_id="s", owner_id="n3", address="10.6.0.3/24"
     )

@@ -49,12 +49,12 @@ def at(address: str, owner: str, node: str = "192.0.2.2", net: str = NET) -> Gos
     )
 
 
-def test_a_gateway_is_the_last_address_but_one() -> None:
+def test_the_gateway_is_the_last_usable_address() -> None:
     assert gateway_of("10.128.0.0/24") == "10.128.0.254"
     assert gateway_of("10.0.0.0/29") == "10.0.0.6"
 
 
-def test_a_mac_address_follows_from_the_address() -> None:
+def test_the_mac_address_is_derived_from_the_ip_address() -> None:
     assert mac_of("10.128.0.17") == "02:42:0a:80:00:11"
 
 
@@ -69,7 +69,7 @@ def test_a_mac_address_follows_from_the_address() -> None:
     ],
     ids=["overlay", "default", "bridge", "no-number", "no-subnet"],
 )
-def test_what_a_node_makes_of_a_network(row: Network, made: bool) -> None:
+def test_the_desired_overlay_of_a_network(row: Network, made: bool) -> None:
     peers, keys = {"10.128.0.9": "192.0.2.9"}, {"192.0.2.9": b"nine", "192.0.2.8": b"eight"}
     wanted = OverlayNetwork(
         NET, 4097, "10.128.0.254/24", 0, peers, is_encrypted=True, keys={"192.0.2.9": b"nine"}
@@ -124,10 +124,11 @@ FOUND = next(iter(found_at_start(THERE)))
         ([], [at("10.0.0.1", "n2", net=MESH)], {"n2": GOSSIP_STATE_ALIVE}, []),
     ],
     ids=[
-        "told", "told-no-more", "suspect", "dead", "left", "removed", "found", "found-told", "mesh",
+        "gossiped", "withdrawn", "suspect", "dead", "left", "removed", "recovered",
+        "recovered-and-gossiped", "mesh",
     ],
 )  # fmt: skip
-def test_what_is_believed(
+def test_which_peer_locations_are_kept(
     before: Sequence[GossipEndpoint],
     heard: Sequence[GossipEndpoint],
     states: Mapping[str, GossipState.ValueType],
@@ -137,7 +138,7 @@ def test_what_is_believed(
     assert believed(after(before, heard, dead=dead)) == expected
 
 
-def test_an_address_that_somebody_else_has_now_is_not_where_it_was() -> None:
+def test_a_reassigned_address_moves_to_its_new_node() -> None:
     moved = at("10.128.0.1", "n3")
     moved.task_id = "another"
     for between in ([], [KNOWN, moved]):
@@ -146,7 +147,7 @@ def test_an_address_that_somebody_else_has_now_is_not_where_it_was() -> None:
     assert believed(after([KNOWN], [KNOWN, moved], [KNOWN])) == [KNOWN]
 
 
-def test_of_two_nodes_that_had_one_address_the_living_one_s_key_counts() -> None:
+def test_the_live_nodes_key_wins_if_two_nodes_had_the_same_address() -> None:
     dead, living = at("10.128.0.1", "n2"), at("10.128.0.2", "n3")
     dead.tunnel_key, living.tunnel_key = b"old", b"new"
     assert after([dead], [living], dead=["n2"]).keys == {"192.0.2.2": b"new"}
@@ -161,7 +162,7 @@ def test_of_two_nodes_that_had_one_address_the_living_one_s_key_counts() -> None
     ],
     ids=["assigned", "running", "failed"],
 )
-def test_addresses_are_told_from_the_assignment_until_the_end(
+def test_addresses_are_announced_from_assignment_until_exit(
     state: TaskState.ValueType, health: int | None
 ) -> None:
     row = task("t", state=state)

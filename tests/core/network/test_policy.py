@@ -1,4 +1,4 @@
-"""What network policies mean in addresses."""
+"""How network policies compile to addresses and ports."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def selector(**labels: str) -> LabelSelector:
 
 def subnet_without(subnet: str, exception: str) -> PolicyPeer:
     peer = PolicyPeer(subnet=subnet)
-    getattr(peer, "except").append(exception)  # a word of Python's
+    getattr(peer, "except").append(exception)  # a Python keyword
     return peer
 
 
@@ -70,7 +70,7 @@ def test_peers_are_addresses(peer: PolicyPeer, expected: list[str]) -> None:
     assert ingress(peer) == [Opening(subnets=expected)]
 
 
-def test_without_peers_it_is_everybody_and_peers_that_are_not_there_are_nobody() -> None:
+def test_no_peers_allows_all_and_unmatched_peers_allow_none() -> None:
     assert ingress() == [Opening(subnets=["0.0.0.0/0"])]
     assert ingress(PolicyPeer(tasks=selector(app="none"))) == []
 
@@ -91,15 +91,15 @@ def test_without_peers_it_is_everybody_and_peers_that_are_not_there_are_nobody()
     ],
     ids=["one", "range", "all", "named"],
 )
-def test_ports_are_those_of_who_is_spoken_to(port: PolicyPort, expected: list[OpenPort]) -> None:
+def test_ports_refer_to_the_destination_tasks(port: PolicyPort, expected: list[OpenPort]) -> None:
     assert ingress(ports=[port]) == [Opening(subnets=["0.0.0.0/0"], ports=expected)]
 
 
-def test_a_port_that_nobody_calls_so_opens_nothing() -> None:
+def test_an_unknown_named_port_allows_nothing() -> None:
     assert ingress(ports=[PolicyPort(name="admin")]) == []
 
 
-def test_a_policy_is_about_tasks_of_its_own_stack() -> None:
+def test_a_policy_applies_to_tasks_of_its_own_stack() -> None:
     spec = NetworkPolicySpec(limits_egress=True)
     guard = guard_of(NetworkPolicy(stack_id="b", spec=spec), EVERYBODY)
     assert list(guard.addresses) == ["10.5.0.20"]
@@ -107,7 +107,7 @@ def test_a_policy_is_about_tasks_of_its_own_stack() -> None:
     assert not guard.limits_ingress
 
 
-def test_services_are_limited_whose_tasks_a_policy_shuts() -> None:
+def test_services_selected_by_an_ingress_policy_are_restricted() -> None:
     services = [Service(id=app, stack_id="s") for app in ("web", "db")]
     for one in services:
         one.spec.task.labels["app"] = one.id
@@ -118,7 +118,7 @@ def test_services_are_limited_whose_tasks_a_policy_shuts() -> None:
     assert not [*limited([NetworkPolicy(stack_id="s", spec=spec)], services)]
 
 
-def test_a_task_is_guarded_before_it_starts_and_until_it_has_ended() -> None:
+def test_a_policy_applies_from_before_a_task_starts_until_it_exits() -> None:
     task = a_task(1, "web")
     task.status.state = TASK_STATE_PENDING
     assert is_guardable(task)
@@ -135,9 +135,9 @@ def test_a_task_is_guarded_before_it_starts_and_until_it_has_ended() -> None:
         (PolicyRule(peers=[PolicyPeer(tasks=selector(app="db"))]), {"web", "db"}),
         (PolicyRule(peers=[PolicyPeer(stacks=selector(team="red"))]), {"web", "blog"}),
     ],
-    ids=["anybody", "port-of-anybody", "named-port-of-anybody", "peers", "other-stacks"],
+    ids=["any-peer", "any-peer-port", "any-peer-named-port", "peers", "other-stacks"],
 )
-def test_a_policy_looks_at_those_alone_whom_it_needs(rule: PolicyRule, seen: set[str]) -> None:
+def test_a_policy_depends_only_on_the_groups_it_needs(rule: PolicyRule, seen: set[str]) -> None:
     spec = NetworkPolicySpec(tasks=selector(app="web"), limits_egress=True, egress=[rule])
     policy = NetworkPolicy(stack_id="s", spec=spec)
     names = {"s": "", "b": "blog", "": ""}

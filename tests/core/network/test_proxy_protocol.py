@@ -1,4 +1,4 @@
-"""What PROXY headers say, however they come."""
+"""Parsing PROXY protocol headers, including partial and invalid ones."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from swarmpy.core.routes.errors import Malformed
     ],
     ids=["2, IPv4", "2, IPv6", "1, IPv4", "1, IPv6", "1, unknown", "2, local", "2, a socket file"],
 )
-def test_a_header_names_the_client_whatever_pieces_it_comes_in(
+def test_a_header_is_parsed_only_once_it_is_complete(
     header: bytes, client: tuple[str, int]
 ) -> None:
     assert heard(header + b"GET /") == (*client, len(header))
@@ -32,14 +32,14 @@ def test_a_header_names_the_client_whatever_pieces_it_comes_in(
     "data",
     [
         b"GET / HTTP/1.1\r\n",
-        b"PROXY TCP4 nobody 192.0.2.1 5000 80\r\n",
+        b"PROXY TCP4 invalid 192.0.2.1 5000 80\r\n",
         b"PROXY TCP4 192.0.2.9\r\n",
         b"PROXY " + b"a" * 200,
         SIGNATURE + b"\x11\x11\x00\x00",
         SIGNATURE + b"\x21\x11\xff\xff",
     ],
-    ids=["none", "no address", "too few words", "no end", "another version", "too long"],
+    ids=["none", "no address", "too few fields", "no end", "another version", "too long"],
 )
-def test_what_is_no_header_is_refused(data: bytes) -> None:
+def test_invalid_headers_are_rejected(data: bytes) -> None:
     with pytest.raises(Malformed):
         heard(data)

@@ -1,4 +1,4 @@
-"""What one node answers on: published ports, and the addresses of services on its networks."""
+"""A node's routing table: published ports, and the VIPs on its networks."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ def balancer(*members: ServiceMember) -> ServiceEndpoints:
     return ServiceEndpoints(id="s", networks=networks, members=members)
 
 
-def test_a_virtual_address_leads_to_all_tasks_of_an_overlay_and_to_this_nodes_of_a_bridge() -> None:
+def test_a_vip_has_all_tasks_on_an_overlay_and_only_local_tasks_on_a_bridge() -> None:
     table = routing_table([balancer(member(2), member(1))], HERE)
     assert table.virtual == {V_OVERLAY: ("10.5.0.1", "10.5.0.2"), V_BRIDGE: ("10.6.0.1",)}
 
 
-def test_a_node_that_is_not_on_a_network_knows_none_of_its_addresses() -> None:
+def test_a_node_has_no_vips_for_networks_it_is_not_on() -> None:
     assert not routing_table([balancer(member(1))], Here("n1")).virtual
     table = routing_table([balancer(member(1))], Here("n1", {"b": BRIDGE}))
     assert table.virtual == {V_BRIDGE: ("10.6.0.1",)}
 
 
-def test_an_address_without_tasks_is_known_and_a_name_that_means_tasks_has_none() -> None:
+def test_a_vip_without_tasks_is_kept_and_a_headless_service_has_none() -> None:
     assert routing_table([balancer()], HERE).virtual == {V_OVERLAY: (), V_BRIDGE: ()}
     dns = ServiceEndpoints(id="s", networks=[ServiceNetwork(network_id="o")], members=[member(1)])
     assert not routing_table([dns], HERE).virtual
@@ -77,7 +77,7 @@ def test_a_task_of_this_node_is_reached_at_its_own_address() -> None:
     )
 
 
-def test_managers_tell_a_tasks_own_address_too() -> None:
+def test_backends_include_the_tasks_own_address() -> None:
     t = task("t", on="n1", state=TASK_STATE_RUNNING)
     t.status.ports.append(PortBinding(target=80, host_port=4000, address="172.17.0.2"))
     row = service("web", mesh(8080), holds=[mesh(8080)])
@@ -85,13 +85,13 @@ def test_managers_tell_a_tasks_own_address_too() -> None:
     assert [(one.port, one.address) for one in frontend.backends] == [(4000, "172.17.0.2")]
 
 
-def test_where_no_overlays_can_be_made_a_virtual_address_leads_to_this_nodes_tasks() -> None:
+def test_without_overlay_support_a_vip_has_only_local_tasks() -> None:
     here = Here("n1", HERE.networks, makes_overlays=False)
     table = routing_table([balancer(member(2), member(1))], here)
     assert table.virtual[V_OVERLAY] == ("10.5.0.1",)
 
 
-def test_nodes_are_told_where_a_routed_port_answers_and_open_nothing_for_it() -> None:
+def test_a_routed_port_has_backends_but_no_listener() -> None:
     t = task("t", on="n1", state=TASK_STATE_RUNNING)
     t.status.ports.append(PortBinding(target=80, host_port=4000))
     told = service_endpoints(

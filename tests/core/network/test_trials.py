@@ -1,4 +1,4 @@
-"""What a node tries of its own: a table of networks, services and ports -> questions."""
+"""Which connectivity checks a node plans for its networks, services and ports."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def tried(traffic: Traffic, purpose: str) -> list[Trial]:
     return [one for one in trials_of(traffic)[0] if one.purpose == purpose]
 
 
-def test_each_network_with_a_task_is_asked_for_a_name_by_that_task() -> None:
+def test_each_network_with_a_running_task_gets_a_dns_check_from_that_task() -> None:
     tasks = [task(77), task(78), task(79, "far"), task(80, "back", runs=False)]
     far, front = tried(Traffic(BOOK, tasks, NETWORKS), NAMES)
     assert front == Trial(
@@ -57,16 +57,16 @@ def test_each_network_with_a_task_is_asked_for_a_name_by_that_task() -> None:
     assert (far.name, *far.means) == ("secret.default.svc.cluster.local", "10.3.0.207")
 
 
-def test_where_no_service_has_an_address_the_swarm_s_own_domain_is_asked_for() -> None:
+def test_the_cluster_domain_is_queried_if_no_service_has_an_address() -> None:
     [trial] = tried(Traffic(Book(), [task(77)], NETWORKS), NAMES)
     assert (trial.name, trial.means) == ("cluster.local", frozenset())
 
 
-def test_names_that_are_known_not_to_be_answered_are_not_asked_for() -> None:
+def test_networks_without_dns_are_skipped() -> None:
     assert not tried(Traffic(BOOK, [task(77)], NETWORKS, unnamed={"front"}), NAMES)
 
 
-def test_services_with_ready_tasks_are_called_at_their_own_addresses() -> None:
+def test_vips_with_ready_tasks_are_checked() -> None:
     called = tried(Traffic(BOOK, [task(77)], NETWORKS), VIRTUAL)
     assert {one.about: (one.host, one.port) for one in called} == {
         "shop_web": ("10.1.0.200", 8080),
@@ -80,14 +80,14 @@ def test_services_with_ready_tasks_are_called_at_their_own_addresses() -> None:
 @pytest.mark.parametrize(
     ("ports", "called"),
     [
-        pytest.param([VirtualPort(port=80, targets={"t": 8080})], [80], id="where it answers"),
-        pytest.param([VirtualPort(port=80)], [], id="nobody is behind it"),
+        pytest.param([VirtualPort(port=80, targets={"t": 8080})], [80], id="with endpoints"),
+        pytest.param([VirtualPort(port=80)], [], id="without endpoints"),
         pytest.param(
-            [VirtualPort(port=53, protocol=PROTOCOL_UDP, targets={"t": 53})], [], id="datagrams"
+            [VirtualPort(port=53, protocol=PROTOCOL_UDP, targets={"t": 53})], [], id="udp"
         ),
     ],
 )
-def test_a_load_balancer_is_called_where_it_answers(
+def test_a_load_balancer_is_checked_on_a_tcp_port_with_endpoints(
     ports: list[VirtualPort], called: list[int]
 ) -> None:
     door = service("door", "", {"front": 210}, [11])
@@ -97,7 +97,7 @@ def test_a_load_balancer_is_called_where_it_answers(
     ] == called
 
 
-def test_whom_a_policy_shuts_is_not_called_nor_does_he_call() -> None:
+def test_tasks_restricted_by_a_policy_are_neither_target_nor_source() -> None:
     guard = Guard(addresses=["10.1.0.77"], limits_egress=True)
     limited = Traffic(
         BOOK,
@@ -112,17 +112,17 @@ def test_whom_a_policy_shuts_is_not_called_nor_does_he_call() -> None:
     assert {one.end for one in called} == {End("t78", "10.1.0.78")}
     assert not tried(limited, PUBLISHED)
     alone = Traffic(BOOK, [task(77)], NETWORKS, guards=[guard])
-    assert tried(alone, NAMES), "a policy is about other containers, not about the node"
+    assert tried(alone, NAMES), "policies do not restrict traffic to the node"
     assert not tried(alone, VIRTUAL)
 
 
-def test_tasks_that_are_called_before_they_are_ready_need_not_answer() -> None:
+def test_load_balancers_with_unready_tasks_are_skipped() -> None:
     early = service("early", "", {"front": 210}, [11])
     early.balancer.unready = True
     assert not tried(Traffic(Book([early]), [task(77)], NETWORKS), VIRTUAL)
 
 
-def test_published_ports_are_called_that_lead_to_tasks() -> None:
+def test_published_ports_with_endpoints_are_checked() -> None:
     published = {
         Listener("tcp", 8080): BEHIND,
         Listener("tcp", 8081): (),
@@ -133,7 +133,7 @@ def test_published_ports_are_called_that_lead_to_tasks() -> None:
     assert trials_of(traffic) == ([Trial(PUBLISHED, "10.0.0.1", 8080)], [])
 
 
-def test_of_much_some_is_tried_and_the_rest_is_counted() -> None:
+def test_checks_are_capped_and_the_skipped_ones_are_counted() -> None:
     many = range(NETWORKS_MAX + 2)
     networks = {
         f"n{number}": Network(id=f"n{number}", subnet=f"10.{number}.0.0/24") for number in many

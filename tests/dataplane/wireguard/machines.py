@@ -1,4 +1,4 @@
-"""Two machines on a cable, one network over both, a container on each: namespaces, no engine."""
+"""Two connected hosts with one overlay and a container each. Uses namespaces, not an engine."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ ARRIVES_S = 0.5
 
 @dataclass(slots=True)
 class End:
-    """One machine, and its container."""
+    """One host and its container."""
 
     machine: str
     address: str
-    """Of the machine, on the cable."""
+    """The host's address on the underlay."""
     inner: str
-    """Of the container, on the network."""
+    """The container's address on the overlay."""
     overlay: VxlanOverlay
     clock: HandClock
 
@@ -44,7 +44,7 @@ class End:
     def install(
         self, other: End, *, is_encrypted: bool = True, preshared: bytes = PRESHARED
     ) -> Bridge | str:
-        """Make the network here, and tell this machine of the other one's container."""
+        """Install the network on this host, with the other host's container as a peer."""
         network = OverlayNetwork(
             network_id="net",
             vxlan_id=VXLAN_ID,
@@ -75,7 +75,7 @@ class End:
         return one
 
     def hears(self, other: End, text: bytes) -> bool:
-        """Say whether a datagram comes from the other machine's container to this one's."""
+        """Return whether a datagram from the other host's container reaches this one's."""
         with self.socket() as here, other.socket() as there:
             there.sendto(text, (self.inner, PORT))
             try:
@@ -84,13 +84,11 @@ class End:
                 return False
 
     def listening(self) -> AbstractContextManager[list[bytes]]:
-        """Collect, until the end of the block, what is on the cable."""
+        """Capture the frames on the underlay until the end of the block."""
         return cable.listening(self.machine)
 
     def inject(self, other: End, count: int) -> int:
-        """Send frames to the other machine as it would get them from an unencrypted network.
-        Returns how many its container gets.
-        """
+        """Send unencrypted VXLAN frames to the other host. Returns how many its container gets."""
         frame = cable.datagram((self.inner, PORT), (other.inner, PORT), b"injected")
         with other.socket() as victim:
             victim.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4 << 20)
@@ -106,7 +104,7 @@ class End:
 def two_machines(
     first: tuple[Carrier, ...], second: tuple[Carrier, ...]
 ) -> Iterator[tuple[End, End]]:
-    """Give two machines that know nothing of each other yet."""
+    """Provide two connected hosts with no overlay installed yet."""
     with one_machine() as a, one_machine() as b:
         for machine in (a, b):
             ip("-n", machine, "link", "del", "eth0")

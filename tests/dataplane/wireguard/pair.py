@@ -1,4 +1,4 @@
-"""Two ends of a tunnel, without a socket: what one sends, the other gets when the test says so."""
+"""Two ends of a tunnel without sockets. The test decides when datagrams are delivered."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ADDRESSES = ("192.0.2.1", "192.0.2.2")
 
 
 def packet(sender: str, receiver: str, text: bytes = b"hello") -> bytes:
-    """Return what looks like an IPv4 packet where a tunnel looks."""
+    """Return an IPv4 packet with only the header fields that the tunnel reads."""
     head = bytes([0x45, *bytes(11)])
     return head + ip_address(sender).packed + ip_address(receiver).packed + text
 
@@ -24,7 +24,7 @@ class Pair:
         self.now = 1000.0
         self.ends = (Tunnel(), Tunnel())
         self.got: tuple[list[bytes], list[bytes]] = ([], [])
-        """Texts of the packets that came out at each end."""
+        """The payloads delivered at each end."""
         self.keys = [X25519PrivateKey.generate() for _ in self.ends]
         for one, key in zip(self.ends, self.keys, strict=True):
             one.set_private_key(key.private_bytes_raw())
@@ -32,19 +32,19 @@ class Pair:
             self.introduce(number)
 
     def introduce(self, number: int) -> None:
-        """Tell one end of the other."""
+        """Configure the other end as this end's peer."""
         other = ADDRESSES[1 - number]
         key = public_of(self.keys[1 - number])
         self.ends[number].put(key, (other, 7949), ip_address(other).packed)
 
     def say(self, number: int, text: bytes = b"hello") -> list[bytes]:
-        """Let one end send a packet. Returns the datagrams that it makes of it."""
+        """Send a packet from one end, and return the resulting datagrams."""
         said = packet(ADDRESSES[number], ADDRESSES[1 - number], text)
         self.ends[number].send(said, self.now)
         return self.datagrams(number)
 
     def datagrams(self, number: int) -> list[bytes]:
-        """Take what one end has to send."""
+        """Drain one end's outgoing datagrams."""
         out = [one for peer in self.ends[number].peers.values() for one in peer.outbox]
         for peer in self.ends[number].peers.values():
             peer.outbox.clear()
@@ -52,7 +52,7 @@ class Pair:
         return out
 
     def deliver(self, number: int, *datagrams: bytes) -> None:
-        """Let datagrams come to one end, and the answers to the other, until all is said."""
+        """Deliver datagrams to one end, and exchange replies until there are no more."""
         source = (ADDRESSES[1 - number], 7949)
         for datagram in datagrams:
             _, found = self.ends[number].receive(memoryview(datagram), source, self.now)
@@ -63,11 +63,11 @@ class Pair:
             self.deliver(1 - number, *answers)
 
     def talk(self, number: int = 0, text: bytes = b"hello") -> None:
-        """Let a packet through, with the handshake that it may need."""
+        """Send and deliver a packet, including any handshake that it needs."""
         self.deliver(1 - number, *self.say(number, text))
 
     def pass_time(self, seconds: float, *, is_connected: bool = True) -> None:
-        """Let whole seconds pass, each with its tick."""
+        """Advance the clock by whole seconds, with a tick for each."""
         for _ in range(int(seconds)):
             self.now += 1
             for number in (0, 1):

@@ -1,6 +1,4 @@
-"""What containers on two machines say to each other is read by nobody on the cable, and nobody
-there can say anything to them.
-"""
+"""Traffic between containers on two hosts cannot be read or injected on the underlay."""
 
 from __future__ import annotations
 
@@ -15,12 +13,12 @@ from tests.dataplane.wireguard.machines import End, two_machines
 from tests.machine import ip
 
 pytestmark = pytest.mark.hosts
-CANARY = b"nobody else reads this"
+CANARY = b"secret canary payload."
 
 
 @pytest.fixture
 def ends() -> Iterator[tuple[End, End]]:
-    """Two machines with a container each, on one encrypted network, by the program."""
+    """Two hosts with a container each, on one network encrypted by userspace WireGuard."""
     with two_machines((WireGuardProgram(),), (WireGuardProgram(),)) as (one, other):
         assert one.install(other) == other.install(one) == Bridge("swb5000", 1390)
         one.start_container(1390)
@@ -28,28 +26,28 @@ def ends() -> Iterator[tuple[End, End]]:
         yield one, other
 
 
-def test_nobody_on_the_cable_reads_or_injects(ends: tuple[End, End]) -> None:
+def test_traffic_cannot_be_read_or_injected(ends: tuple[End, End]) -> None:
     one, other = ends
     with one.listening() as frames:
         assert one.hears(other, CANARY)
         assert other.hears(one, CANARY * 50), "as large as the network allows"
     assert frames
     assert not [frame for frame in frames if CANARY in frame]
-    assert max(len(frame) for frame in frames) <= 1514, "nothing had to be cut in pieces"
+    assert max(len(frame) for frame in frames) <= 1514, "no packet was fragmented"
     assert other.inject(one, 1000) == 0
 
 
-def test_without_encryption_they_would(ends: tuple[End, End]) -> None:
+def test_unencrypted_traffic_can_be_read_and_injected(ends: tuple[End, End]) -> None:
     one, other = ends
     for here, there in (ends, ends[::-1]):
         here.install(there, is_encrypted=False)
     with one.listening() as frames:
         assert one.hears(other, CANARY)
     assert [frame for frame in frames if CANARY in frame]
-    assert other.inject(one, 1000) > 900, "so what is tried above can be done"
+    assert other.inject(one, 1000) > 900, "the injection itself works"
 
 
-def test_without_its_tunnel_nothing_leaves_and_all_is_mended(ends: tuple[End, End]) -> None:
+def test_a_deleted_tunnel_fails_closed_and_is_repaired(ends: tuple[End, End]) -> None:
     one, other = ends
     ip("-n", one.overlay.tunnel.netns, "link", "del", one.overlay.tunnel.interface)
     with one.listening() as frames:
@@ -59,22 +57,22 @@ def test_without_its_tunnel_nothing_leaves_and_all_is_mended(ends: tuple[End, En
     assert any(other.hears(one, CANARY) for _ in range(20))
 
 
-def test_the_way_is_tried_with_packets_of_full_size(ends: tuple[End, End]) -> None:
+def test_the_tunnel_is_probed_with_full_size_packets(ends: tuple[End, End]) -> None:
     one, other = ends
     assert asyncio.run(one.overlay.try_tunnel())[other.address] is not None
     ip("-n", other.machine, "link", "set", "eth0", "down")
     assert asyncio.run(one.overlay.try_tunnel()) == {other.address: None}
 
 
-def test_a_removed_node_is_not_heard_and_does_not_hear(ends: tuple[End, End]) -> None:
+def test_a_removed_node_can_neither_send_nor_receive(ends: tuple[End, End]) -> None:
     one, other = ends
     assert one.hears(other, CANARY)
-    one.install(one)  # it knows itself alone
+    one.install(one)  # it is now its only peer
     assert not one.hears(other, CANARY)
     assert not other.hears(one, CANARY)
 
 
-def test_a_node_without_the_key_of_the_swarm_is_not_heard(ends: tuple[End, End]) -> None:
+def test_a_node_without_the_preshared_key_is_rejected(ends: tuple[End, End]) -> None:
     one, other = ends
     other.install(one, preshared=b"x" * 32)
     assert not one.hears(other, CANARY)

@@ -1,4 +1,4 @@
-"""The userspace WireGuard process: its privileges, and how it works with the release's."""
+"""The userspace WireGuard process: its privileges, and compatibility with the first release."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ PORT = (7949).to_bytes(2)
 
 
 def pid_of(end):
-    """Return the pid of a machine's WireGuard process: it stays in that network namespace."""
+    """Return the pid of a host's WireGuard process, which stays in that network namespace."""
     namespace = Path("/run/netns", end.machine).stat().st_ino
     found = []
     for process in psutil.process_iter():

@@ -1,4 +1,4 @@
-"""A tunnel hands out each packet that its peers sealed once, and nothing else."""
+"""A tunnel delivers each authentic packet exactly once, and nothing else."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.dataplane.wireguard.pair import ADDRESSES, Pair, packet
 
 
 def opened() -> Pair:
-    """Return a pair that has keys."""
+    """Return a pair that has completed a handshake."""
     pair = Pair()
     pair.talk()
     assert pair.got == ([], [b"hello"])
@@ -39,7 +39,7 @@ def test_packets_go_both_ways_and_wait_for_the_first_keys() -> None:
 
 
 @given(st.permutations(range(20)), st.lists(st.integers(0, 19), max_size=30))
-def test_whatever_the_order_each_packet_comes_out_once(order: list[int], again: list[int]) -> None:
+def test_each_packet_is_delivered_once_in_any_order(order: list[int], again: list[int]) -> None:
     pair = opened()
     sealed = [datagram for number in range(20) for datagram in pair.say(0, b"%d" % number)]
     pair.deliver(1, *(sealed[one] for one in order), *(sealed[one] for one in again))
@@ -47,7 +47,7 @@ def test_whatever_the_order_each_packet_comes_out_once(order: list[int], again: 
 
 
 @given(st.randoms(use_true_random=False), st.binary(max_size=1400))
-def test_what_was_tampered_with_does_not_come_out(rng: random.Random, text: bytes) -> None:
+def test_tampered_packets_are_dropped(rng: random.Random, text: bytes) -> None:
     pair = opened()
     [sealed] = pair.say(0, text)
     assert text not in sealed or len(text) < 4
@@ -57,11 +57,11 @@ def test_what_was_tampered_with_does_not_come_out(rng: random.Random, text: byte
     pair.deliver(1, bytes(changed), sealed[: rng.randrange(len(sealed))], sealed + b"x")
     assert pair.got[1] == []
     pair.deliver(1, sealed)
-    assert pair.got[1] == [text], "and is in nobody's way"
+    assert pair.got[1] == [text], "the original is still accepted"
 
 
 @given(st.binary(max_size=200))
-def test_nonsense_is_heard_in_silence(nonsense: bytes) -> None:
+def test_garbage_is_ignored(nonsense: bytes) -> None:
     pair = opened()
     for kind in range(6):
         pair.deliver(1, bytes([kind, 0, 0, 0]) + nonsense)
@@ -70,7 +70,7 @@ def test_nonsense_is_heard_in_silence(nonsense: bytes) -> None:
     assert pair.got[1] == [b"hello"]
 
 
-def test_a_packet_that_comes_much_too_late_is_refused() -> None:
+def test_a_packet_behind_the_replay_window_is_dropped() -> None:
     pair = opened()
     [late] = pair.say(0, b"late")
     for _ in range(WIDTH):
@@ -80,7 +80,7 @@ def test_a_packet_that_comes_much_too_late_is_refused() -> None:
     assert pair.got[1] == []
 
 
-def test_keys_change_under_traffic_and_nothing_is_lost() -> None:
+def test_rekeying_under_traffic_loses_nothing() -> None:
     pair = opened()
     before = numbers_of_keys(pair)
     sent = 0
@@ -93,7 +93,7 @@ def test_keys_change_under_traffic_and_nothing_is_lost() -> None:
     assert not before & numbers_of_keys(pair)
 
 
-def test_old_keys_are_no_longer_good() -> None:
+def test_expired_keys_are_rejected() -> None:
     pair = opened()
     old = pair.say(0, b"old")
     pair.now += REJECT_AFTER_S
@@ -102,7 +102,7 @@ def test_old_keys_are_no_longer_good() -> None:
 
 
 @pytest.mark.parametrize("away_s", [8, 30, 200], ids=["blink", "half-a-minute", "keys-too-old"])
-def test_after_a_partition_traffic_goes_on_within_seconds(away_s: int) -> None:
+def test_traffic_resumes_within_seconds_after_a_partition(away_s: int) -> None:
     pair = opened()
     for _ in range(away_s):
         pair.say(0)
@@ -113,7 +113,7 @@ def test_after_a_partition_traffic_goes_on_within_seconds(away_s: int) -> None:
     assert b"again" in pair.got[1]
 
 
-def test_a_node_that_has_lost_its_keys_is_heard_again() -> None:
+def test_traffic_resumes_after_a_node_loses_its_keys() -> None:
     pair = opened()
     key = public_of(pair.keys[0])
     pair.ends[1].remove(key)
@@ -124,7 +124,7 @@ def test_a_node_that_has_lost_its_keys_is_heard_again() -> None:
     assert b"there?" in pair.got[1]
 
 
-def test_a_node_that_was_removed_neither_hears_nor_is_heard() -> None:
+def test_a_removed_node_can_neither_send_nor_receive() -> None:
     pair = opened()
     pair.ends[1].remove(public_of(pair.keys[0]))
     for _ in range(30):
@@ -134,7 +134,7 @@ def test_a_node_that_was_removed_neither_hears_nor_is_heard() -> None:
     assert pair.got == ([], [])
 
 
-def test_a_peer_speaks_for_no_other_address() -> None:
+def test_a_peer_cannot_spoof_another_address() -> None:
     pair = opened()
     forged = packet("192.0.2.9", ADDRESSES[1])
     pair.ends[0].send(forged, pair.now)
@@ -142,7 +142,7 @@ def test_a_peer_speaks_for_no_other_address() -> None:
     assert pair.got[1] == []
 
 
-def test_a_handshake_that_somebody_repeats_is_not_answered() -> None:
+def test_a_replayed_handshake_is_ignored() -> None:
     pair = Pair()
     asked = pair.say(0)
     pair.deliver(1, *asked)
@@ -153,7 +153,7 @@ def test_a_handshake_that_somebody_repeats_is_not_answered() -> None:
     assert pair.datagrams(1) == []
 
 
-def test_what_waits_for_keys_is_limited_and_not_for_ever() -> None:
+def test_the_queue_for_keys_is_limited_in_size_and_time() -> None:
     pair = Pair()
     for number in range(WAITING_MAX + 10):
         pair.say(0, b"%d" % number)
@@ -167,13 +167,13 @@ def test_what_waits_for_keys_is_limited_and_not_for_ever() -> None:
     assert away.got[1] == []
 
 
-def test_a_forged_answer_does_not_spoil_the_true_one() -> None:
+def test_a_forged_response_does_not_break_the_real_one() -> None:
     pair = Pair()
     [asked] = pair.say(0)
     pair.ends[1].receive(memoryview(asked), (ADDRESSES[0], 7949), pair.now)
     [true] = pair.datagrams(1)
     body = true[:12] + public_of(pair.keys[1]) + bytes(16)
-    key = blake2s(b"mac1----" + public_of(pair.keys[0])).digest()  # anybody can make it
+    key = blake2s(b"mac1----" + public_of(pair.keys[0])).digest()  # the mac1 key is public
     pair.deliver(0, body + blake2s(body, digest_size=16, key=key).digest() + bytes(16), true)
     assert pair.got[1] == [b"hello"]
 
@@ -186,11 +186,11 @@ def test_only_standard_message_types_are_sent() -> None:
     assert pair.sent_types == {INITIATION, RESPONSE, TRANSPORT}
 
 
-def test_nothing_is_lost_while_the_two_get_the_next_preshared_key() -> None:
+def test_nothing_is_lost_while_the_preshared_key_is_rotated() -> None:
     pair = opened()
     before = numbers_of_keys(pair)
     for end, seconds in zip(pair.ends, (REKEY_AFTER_S + 30, REJECT_AFTER_S), strict=True):
-        assert numbers_of_keys(pair) == before, "no handshake ends while they differ"
+        assert numbers_of_keys(pair) == before, "no handshake completes while they differ"
         [peer] = end.peers.values()
         peer.preshared = b"n" * 32
         for _ in range(int(seconds)):
