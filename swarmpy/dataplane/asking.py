@@ -16,8 +16,8 @@ from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.interfaces import Place
 
-PATIENCE_S: Final = 2.0
-AGAIN_S: Final = 1.0
+TIMEOUT_S: Final = 2.0
+RETRANSMIT_S: Final = 1.0
 """A DNS query is retransmitted after this long, as the kernel does with a SYN."""
 HANG_UP_S: Final = 0.2
 """A router or an engine's proxy that has no backend closes the connection within this time."""
@@ -31,7 +31,7 @@ class ContainersAsking:
         loop = asyncio.get_running_loop()
         with await asyncio.to_thread(_socket, place, socket.SOCK_STREAM) as sock:
             try:
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     await loop.sock_connect(sock, (host, port))
             except TimeoutError:
                 return NO_ANSWER
@@ -51,7 +51,7 @@ class ContainersAsking:
         query = dns.message.make_query(name, dns.rdatatype.A)
         with await asyncio.to_thread(_socket, place, socket.SOCK_DGRAM) as sock:
             try:
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     said = await _answer(sock, (server, port), query)
             except TimeoutError:
                 raise NotFound(NO_ANSWER) from None
@@ -101,7 +101,7 @@ async def _answer(
     while True:
         await loop.sock_sendall(sock, query.to_wire())
         try:
-            async with asyncio.timeout(AGAIN_S):
+            async with asyncio.timeout(RETRANSMIT_S):
                 while True:
                     said = _read(await loop.sock_recv(sock, SIZE_MAX_BYTES))
                     if said is not None and query.is_response(said):

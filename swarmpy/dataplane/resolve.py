@@ -36,11 +36,15 @@ class Resolver:
 
 
 def _names(_listener: Listener, behind: Behind) -> set[str] | None:
-    return {one.host for one in behind if not _is_address(one.host)} or None
+    return {endpoint.host for endpoint in behind if not _is_address(endpoint.host)} or None
 
 
 def _at(behind: Behind, found: Mapping[str, str | None]) -> Behind:
-    return tuple(replace(one, host=at) for one in behind if (at := found.get(one.host, one.host)))
+    return tuple(
+        replace(endpoint, host=at)
+        for endpoint in behind
+        if (at := found.get(endpoint.host, endpoint.host))
+    )
 
 
 @lru_cache(maxsize=16_384)

@@ -26,8 +26,9 @@ def difference(old: Ports, new: Ports) -> Difference:
     """Return the changes from `old` to `new`, ignoring the order of endpoints."""
     changed = changed_keys(old, new)
     due = {
-        one: new[one]
-        for one in changed
-        if one in new and (one not in old or Counter(old[one]) != Counter(new[one]))
+        listener: new[listener]
+        for listener in changed
+        if listener in new
+        and (listener not in old or Counter(old[listener]) != Counter(new[listener]))
     }
-    return Difference(due, frozenset(one for one in changed if one not in new))
+    return Difference(due, frozenset(listener for listener in changed if listener not in new))

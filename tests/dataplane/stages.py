@@ -25,7 +25,7 @@ from swarmpy.testing.fake_data_plane import FakeDataPlane
 from tests.dataplane.backends import HOST, UdpTask, free_port
 from tests.dataplane.namespaces import Machine
 
-PATIENCE_S = 0.3
+TIMEOUT_S = 0.3
 """Timeout for a local response."""
 TARGET = 80
 NODE, OTHER, CLIENT = "192.0.2.1", "192.0.2.2", "192.0.2.9"
@@ -47,7 +47,7 @@ class Client:
     async def answers(self) -> str:
         loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 if not self._connected:
                     await loop.sock_connect(self._sock, self._target)
                     self._connected = True
@@ -174,7 +174,7 @@ class Pretended(Loopback):
     async def ask(self, protocol: str) -> str:
         found = self.plane.reachable(self.port, protocol)
         if found and Listener(protocol, self.port) in self.plane.tables[-1].by_client:
-            return drawn("client", found, lambda one: one.task_id).task_id
+            return drawn("client", found, lambda endpoint: endpoint.task_id).task_id
         return self._rng.choice(found).task_id if found else NOBODY
 
     async def hold(self, protocol: str) -> Held:
@@ -211,7 +211,7 @@ class PretendedClient:
 
     async def answers(self) -> str:
         found = self._stage.plane.reachable(self._stage.port, self._protocol)
-        if self._protocol == UDP and self._task not in {one.task_id for one in found}:
+        if self._protocol == UDP and self._task not in {endpoint.task_id for endpoint in found}:
             self._task = await self._stage.ask(self._protocol)
         return self._task
 

@@ -37,7 +37,7 @@ def container(machine: str) -> Iterator[Place]:
 async def test_a_tcp_check_sees_the_containers_network(
     machine: str, container: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(module, "TIMEOUT_S", 0.1)
     with inside(machine):
         listener = socket.create_server((ADDRESS, 0))
     port = listener.getsockname()[1]
@@ -66,8 +66,8 @@ async def test_a_check_from_a_missing_container_fails(container: Place) -> None:
 async def test_a_name_is_resolved_from_the_containers_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "PATIENCE_S", 0.3)
-    monkeypatch.setattr(module, "AGAIN_S", 0.1)
+    monkeypatch.setattr(module, "TIMEOUT_S", 0.3)
+    monkeypatch.setattr(module, "RETRANSMIT_S", 0.1)
     async with bed(tmp_path) as one:
         one.server.install(book(service()))
 

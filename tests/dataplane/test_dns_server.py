@@ -170,7 +170,7 @@ async def test_the_server_never_forwards_to_itself(tmp_path: Path) -> None:
 async def test_excess_forwarded_queries_fail_while_cluster_names_still_resolve(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmpy.dataplane.dns.forward.AT_ONCE_MAX", 2)
+    monkeypatch.setattr("swarmpy.dataplane.dns.forward.IN_FLIGHT_MAX", 2)
     world = World(silent)
     async with bed(tmp_path, [world]) as one:
         one.server._forwarder._timeout_s = 1.0

@@ -37,8 +37,8 @@ SETTINGS = (
 
 def networks() -> list[OverlayNetwork]:
     return [
-        replace(network(one, {}), ipv6_subnet=f"fd00:{one}::/64", is_internal=one == 2)
-        for one in range(3)
+        replace(network(index, {}), ipv6_subnet=f"fd00:{index}::/64", is_internal=index == 2)
+        for index in range(3)
     ]
 
 
@@ -50,12 +50,12 @@ class Stage:
         self.clock = HandClock()
         self.overlay = vxlan_overlay(node, self.clock)
         self.install(*networks())
-        for one in SETTINGS:
-            self.node.run("sh", "-c", f"echo 1 >/proc/sys/net/{one}")
+        for setting in SETTINGS:
+            self.node.run("sh", "-c", f"echo 1 >/proc/sys/net/{setting}")
         self.node.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
         self.others = {name: Machine(name) for name in (*PLACES, "lan")}
         for name, (of, number) in PLACES.items():
-            ends = [one.format(of, number) for one in FAMILIES]
+            ends = [template.format(of, number) for template in FAMILIES]
             gateways = (f"10.128.{of}.254", f"fd00:{of}::fe")
             self._plug(name, f"swb{5000 + of}", ends, gateways)
         self._plug("lan", "eth0", LAN, ("192.0.2.1", "2001:db8::1"))
@@ -63,11 +63,11 @@ class Stage:
     def _plug(
         self, name: str, bridge: str, ends: list[str] | tuple[str, str], gateways: tuple[str, str]
     ) -> None:
-        one = self.others[name]
-        one.plug(self.node, bridge, name, f"{ends[0]}/24")
-        one.ip("addr", "add", f"{ends[1]}/64", "dev", "eth0", "nodad")
+        host = self.others[name]
+        host.plug(self.node, bridge, name, f"{ends[0]}/24")
+        host.ip("addr", "add", f"{ends[1]}/64", "dev", "eth0", "nodad")
         for gateway in gateways:
-            one.ip("route", "add", "default", "via", gateway)
+            host.ip("route", "add", "default", "via", gateway)
 
     def install(self, *wanted: OverlayNetwork) -> None:
         asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
@@ -75,12 +75,16 @@ class Stage:
 
     def reached_by(self, name: str, family: int) -> set[str]:
         """Return the hosts that reply to a ping from `name` within a second."""
-        known = {one: FAMILIES[family].format(*at) for one, at in PLACES.items() if one != name}
+        known = {
+            container: FAMILIES[family].format(*at)
+            for container, at in PLACES.items()
+            if container != name
+        }
         if name != "lan":
             known["lan"] = LAN[family]
         pings = [
-            f"{{ busybox ping -c 1 -W 1 {to} >/dev/null && echo {one}; }} &"
-            for one, to in known.items()
+            f"{{ busybox ping -c 1 -W 1 {to} >/dev/null && echo {target}; }} &"
+            for target, to in known.items()
         ]
         return set(self.others[name].run("sh", "-c", " ".join([*pings, "wait"])).split())
 
@@ -99,8 +103,8 @@ def stage() -> Iterator[Stage]:
     with one_machine() as node:
         made = Stage(node)
         yield made
-        for one in made.others.values():
-            one.remove()
+        for host in made.others.values():
+            host.remove()
 
 
 @pytest.mark.parametrize("family", [0, 1], ids=["ipv4", "ipv6"])
@@ -160,6 +164,6 @@ def test_without_nftables_networks_work_and_one_warning_is_logged(
     with capture_logs() as logs:
         for _ in range(2):
             assert asyncio.run(overlay.install([network()]))["net0"] != ""
-    said = [one for one in logs if one["event"] == "networks_not_isolated"]
-    assert [one["why"] for one in said] == [isolation_fault(machine)]
+    said = [entry for entry in logs if entry["event"] == "networks_not_isolated"]
+    assert [entry["why"] for entry in said] == [isolation_fault(machine)]
     assert "libnone.so is missing" in isolation_fault(machine)

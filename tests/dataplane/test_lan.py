@@ -37,4 +37,4 @@ Ways = Sequence[tuple[str, str]]
 def test_host_subnets_exclude_swarm_networks(
     addresses: Ways, routes: Ways, expected: dict[str, str]
 ) -> None:
-    assert {one.subnet: one.interface for one in subnets_of(addresses, routes)} == expected
+    assert {subnet.subnet: subnet.interface for subnet in subnets_of(addresses, routes)} == expected

@@ -16,7 +16,7 @@ from tests.dataplane.backends import HOST, Caller, table, tcp_task, who
 
 @pytest.fixture(autouse=True)
 def frequent_sweeps(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(traffic, "LOOK_EVERY_S", 0.02)
+    monkeypatch.setattr(traffic, "SWEEP_INTERVAL_S", 0.02)
 
 
 async def test_data_after_urgent_data_is_forwarded_immediately(mesh: MeshRouter, port: int) -> None:

@@ -129,7 +129,7 @@ async def test_an_endpoint_that_times_out_is_skipped(
     mesh: MeshRouter, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(attempt, "CONNECT_TIMEOUT_S", 0.1)
-    monkeypatch.setattr(traffic, "LOOK_EVERY_S", 0.02)
+    monkeypatch.setattr(traffic, "SWEEP_INTERVAL_S", 0.02)
     with socket.socket() as deaf:  # a full backlog silently drops further connections
         deaf.bind((HOST, 0))
         deaf.listen(0)

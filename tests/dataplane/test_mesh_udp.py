@@ -45,7 +45,7 @@ async def mesh() -> AsyncIterator[MeshRouter]:
 
 
 @pytest.fixture
-def speak(port: int) -> Iterator[Callable[..., Speaker]]:
+def new_client(port: int) -> Iterator[Callable[..., Speaker]]:
     made: list[Speaker] = []
 
     def make(host: str = HOST) -> Speaker:
@@ -61,51 +61,53 @@ Speak = Callable[..., Speaker]
 
 
 async def test_clients_are_spread_and_each_keeps_its_endpoint(
-    mesh: MeshRouter, port: int, speak: Speak
+    mesh: MeshRouter, port: int, new_client: Speak
 ) -> None:
     async with udp_task("a") as a, udp_task("b") as b:
         assert await mesh.install(table("udp", port, a, b)) == {}
-        speakers = [speak() for _ in range(10)]
+        speakers = [new_client() for _ in range(10)]
         names = [await speaker.name() for speaker in speakers]
         assert set(names) == {"a", "b"}
         assert [await speaker.name() for speaker in speakers] == names
 
 
 @pytest.mark.parametrize("size", [0, 1, 60_000])
-async def test_datagrams_arrive_whole(mesh: MeshRouter, port: int, speak: Speak, size: int) -> None:
+async def test_datagrams_arrive_whole(
+    mesh: MeshRouter, port: int, new_client: Speak, size: int
+) -> None:
     data = random.Random(3).randbytes(size)
     async with udp_task("a") as task:
         await mesh.install(table("udp", port, task))
-        assert await speak().ask(data) == b"a " + data
+        assert await new_client().ask(data) == b"a " + data
 
 
 async def test_the_reply_comes_from_the_requested_address(
-    mesh: MeshRouter, port: int, speak: Speak
+    mesh: MeshRouter, port: int, new_client: Speak
 ) -> None:
     """A connected socket drops replies from any other address of the host."""
     async with udp_task("a") as task:
         await mesh.install(table("udp", port, task))
-        assert await speak("127.0.0.5").name() == "a"
+        assert await new_client("127.0.0.5").name() == "a"
 
 
 async def test_a_client_of_a_removed_endpoint_moves_to_another(
-    mesh: MeshRouter, port: int, speak: Speak
+    mesh: MeshRouter, port: int, new_client: Speak
 ) -> None:
     async with udp_task("old") as old, udp_task("new") as new:
         await mesh.install(table("udp", port, old))
-        speaker = speak()
+        speaker = new_client()
         assert await speaker.name() == "old"
         await mesh.install(table("udp", port, new))
         assert await speaker.name() == "new"
 
 
 async def test_a_client_of_a_dead_endpoint_moves_to_another(
-    mesh: MeshRouter, port: int, speak: Speak
+    mesh: MeshRouter, port: int, new_client: Speak
 ) -> None:
     dead = Endpoint(HOST, free_port(socket.SOCK_DGRAM), "dead")
     async with udp_task("alive") as task:
         await mesh.install(table("udp", port, dead, task))
-        speakers, lost = [speak() for _ in range(6)], 0
+        speakers, lost = [new_client() for _ in range(6)], 0
         for speaker in speakers:
             try:
                 await speaker.name()
@@ -116,21 +118,21 @@ async def test_a_client_of_a_dead_endpoint_moves_to_another(
 
 
 async def test_without_endpoints_datagrams_are_dropped(
-    mesh: MeshRouter, port: int, speak: Speak
+    mesh: MeshRouter, port: int, new_client: Speak
 ) -> None:
     await mesh.install(table("udp", port))
     with pytest.raises(TimeoutError):
-        await speak().ask()
+        await new_client().ask()
 
 
 async def test_idle_clients_expire(
-    mesh: MeshRouter, port: int, speak: Speak, monkeypatch: pytest.MonkeyPatch
+    mesh: MeshRouter, port: int, new_client: Speak, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(udp_listener, "IDLE_S", 0.1)
     monkeypatch.setattr(udp_listener, "SWEEP_S", 0.02)
     async with udp_task("old") as old:
         await mesh.install(table("udp", port, old))
-        speaker = speak()
+        speaker = new_client()
         await speaker.name()
         [listener] = mesh._switchboard._ports.values()
         assert isinstance(listener, udp_listener.UdpListener)
@@ -141,12 +143,12 @@ async def test_idle_clients_expire(
 
 
 async def test_the_client_table_is_bounded(
-    mesh: MeshRouter, port: int, speak: Speak, monkeypatch: pytest.MonkeyPatch
+    mesh: MeshRouter, port: int, new_client: Speak, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(udp_listener, "CLIENTS_MAX", 3)
     async with udp_task("a") as task:
         await mesh.install(table("udp", port, task))
-        speakers = [speak() for _ in range(5)]
+        speakers = [new_client() for _ in range(5)]
         assert [await speaker.name() for speaker in [*speakers, *speakers]] == ["a"] * 10
         [listener] = mesh._switchboard._ports.values()
         assert isinstance(listener, udp_listener.UdpListener)

@@ -40,18 +40,18 @@ class Machine:
 
 
 @pytest.fixture
-def one(machine: str) -> Machine:
+def host(machine: str) -> Machine:
     return Machine(machine)
 
 
-def test_the_vxlan_probe_succeeds_and_leaves_nothing(one: Machine) -> None:
-    before = one.ip("link")
-    assert vxlan_fault(one.name) == ""
-    assert one.ip("link") == before
+def test_the_vxlan_probe_succeeds_and_leaves_nothing(host: Machine) -> None:
+    before = host.ip("link")
+    assert vxlan_fault(host.name) == ""
+    assert host.ip("link") == before
 
 
 @pytest.mark.parametrize(
-    "harm",
+    "change",
     [
         ("link", "del", "swx5000"),
         ("link", "del", "swb5000"),
@@ -64,78 +64,78 @@ def test_the_vxlan_probe_succeeds_and_leaves_nothing(one: Machine) -> None:
     ],
     ids=" ".join,
 )
-def test_external_changes_are_repaired(one: Machine, harm: tuple[str, ...]) -> None:
-    one.install(network())
-    one.ip(*harm)
-    assert one.install(network()) == {"net0": Bridge("swb5000", 1300)}
-    assert list(asyncio.run(one.overlay.found())) == [network()]
-    assert "flood on" not in one.ip("-d", "link", "show", "dev", "swx5000")
-    assert "10.128.0.254/24" in one.ip("addr", "show", "dev", "swb5000")
+def test_external_changes_are_repaired(host: Machine, change: tuple[str, ...]) -> None:
+    host.install(network())
+    host.ip(*change)
+    assert host.install(network()) == {"net0": Bridge("swb5000", 1300)}
+    assert list(asyncio.run(host.overlay.found())) == [network()]
+    assert "flood on" not in host.ip("-d", "link", "show", "dev", "swx5000")
+    assert "10.128.0.254/24" in host.ip("addr", "show", "dev", "swb5000")
 
 
-def test_ipv6_addresses_are_installed_and_restored(one: Machine) -> None:
+def test_ipv6_addresses_are_installed_and_restored(host: Machine) -> None:
     both = replace(network(), ipv6_subnet="fd00:5::/64")
-    one.install(both)
-    assert list(asyncio.run(one.overlay.found())) == [both]
-    assert "fd00:5::7 lladdr 02:42:0a:80:00:07 PERMANENT" in one.ip(
+    host.install(both)
+    assert list(asyncio.run(host.overlay.found())) == [both]
+    assert "fd00:5::7 lladdr 02:42:0a:80:00:07 PERMANENT" in host.ip(
         "-6", "neigh", "show", "dev", "swb5000"
     )
-    one.ip("-6", "addr", "flush", "dev", "swb5000")
-    one.install(both)
-    assert list(asyncio.run(one.overlay.found())) == [both]
-    one.install(network(peers={}))
-    assert "fd00:5::7" not in one.ip("-6", "neigh", "show", "dev", "swb5000")
+    host.ip("-6", "addr", "flush", "dev", "swb5000")
+    host.install(both)
+    assert list(asyncio.run(host.overlay.found())) == [both]
+    host.install(network(peers={}))
+    assert "fd00:5::7" not in host.ip("-6", "neigh", "show", "dev", "swb5000")
 
 
-def test_a_new_peer_is_installed_without_a_resync(one: Machine) -> None:
-    one.install(network(peers={}))
-    one.install(network(), later=False)
-    assert list(asyncio.run(one.overlay.found())) == [network()]
+def test_a_new_peer_is_installed_without_a_resync(host: Machine) -> None:
+    host.install(network(peers={}))
+    host.install(network(), later=False)
+    assert list(asyncio.run(host.overlay.found())) == [network()]
 
 
-def test_adding_a_peer_detects_and_repairs_a_removed_device(one: Machine) -> None:
-    one.install(network(peers={}))
-    one.ip("link", "del", "swx5000")
-    assert one.install(network(), later=False) == {"net0": Bridge("swb5000", 1300)}
-    assert list(asyncio.run(one.overlay.found())) == [network()]
+def test_adding_a_peer_detects_and_repairs_a_removed_device(host: Machine) -> None:
+    host.install(network(peers={}))
+    host.ip("link", "del", "swx5000")
+    assert host.install(network(), later=False) == {"net0": Bridge("swb5000", 1300)}
+    assert list(asyncio.run(host.overlay.found())) == [network()]
 
 
-def test_networks_that_come_and_go_leave_nothing(one: Machine) -> None:
+def test_networks_that_come_and_go_leave_nothing(host: Machine) -> None:
     def left() -> tuple[str, str, int, set[str]]:
-        mine = {path.name for path in DIRECTORY.glob(f"*{one.name}*")}
-        return one.ip("link"), one.ip("route"), len(list(Path("/proc/self/fd").iterdir())), mine
+        mine = {path.name for path in DIRECTORY.glob(f"*{host.name}*")}
+        return host.ip("link"), host.ip("route"), len(list(Path("/proc/self/fd").iterdir())), mine
 
-    one.install(network(is_encrypted=True))
-    one.install()
+    host.install(network(is_encrypted=True))
+    host.install()
     gc.collect()  # descriptors left by other tests would otherwise close during the test
     before = left()
     for turn in range(100):
-        one.install(network(), network(1, is_encrypted=turn % 10 == 0))
-        one.install()
+        host.install(network(), network(1, is_encrypted=turn % 10 == 0))
+        host.install()
     assert left() == before
 
 
-def test_foreign_interfaces_are_left_alone(one: Machine) -> None:
-    one.ip("link", "add", "swb5000", "type", "bridge")
-    one.ip("link", "add", "swx77", "type", "vxlan", "id", "77", "dstport", "7948")
-    made = one.install(network(), network(1))
+def test_foreign_interfaces_are_left_alone(host: Machine) -> None:
+    host.ip("link", "add", "swb5000", "type", "bridge")
+    host.ip("link", "add", "swx77", "type", "vxlan", "id", "77", "dstport", "7948")
+    made = host.install(network(), network(1))
     assert "interface swb5000 is not owned by this node" in str(made["net0"])
     assert made["net1"] == Bridge("swb5001", 1300)
-    one.install()
-    assert "swb5000" in one.ip("link")
-    assert "swx77" in one.ip("link")
-    assert "swb5001" not in one.ip("link")
+    host.install()
+    assert "swb5000" in host.ip("link")
+    assert "swx77" in host.ip("link")
+    assert "swb5001" not in host.ip("link")
 
 
-def test_a_vxlan_id_in_use_is_reported(one: Machine) -> None:
-    one.ip("link", "add", "mine", "type", "vxlan", "id", "5000", "dstport", "7948")
-    assert "VXLAN id 5000 is in use" in str(one.install(network())["net0"])
-    one.ip("link", "del", "mine")
-    assert one.install(network()) == {"net0": Bridge("swb5000", 1300)}
+def test_a_vxlan_id_in_use_is_reported(host: Machine) -> None:
+    host.ip("link", "add", "mine", "type", "vxlan", "id", "5000", "dstport", "7948")
+    assert "VXLAN id 5000 is in use" in str(host.install(network())["net0"])
+    host.ip("link", "del", "mine")
+    assert host.install(network()) == {"net0": Bridge("swb5000", 1300)}
 
 
 @pytest.mark.parametrize(
-    ("way", "asked", "expected"),
+    ("underlay", "requested", "expected"),
     [
         ("1500", 0, Bridge("swb5000", 1450)),
         ("9000", 0, Bridge("swb5000", 8950)),
@@ -146,58 +146,58 @@ def test_a_vxlan_id_in_use_is_reported(one: Machine) -> None:
     ids=["usual", "jumbo", "as-requested", "too-large", "too-small"],
 )
 def test_the_mtu_follows_the_underlay(
-    one: Machine, way: str, asked: int, expected: Bridge | str
+    host: Machine, underlay: str, requested: int, expected: Bridge | str
 ) -> None:
-    one.ip("link", "set", "eth0", "mtu", way)
-    made = one.install(network(mtu_bytes=asked))["net0"]
+    host.ip("link", "set", "eth0", "mtu", underlay)
+    made = host.install(network(mtu_bytes=requested))["net0"]
     assert made == expected if isinstance(expected, Bridge) else expected in str(made)
 
 
-def test_a_missing_data_address_is_reported(one: Machine) -> None:
-    one.ip("addr", "del", "192.0.2.1/24", "dev", "eth0")
+def test_a_missing_data_address_is_reported(host: Machine) -> None:
+    host.ip("addr", "del", "192.0.2.1/24", "dev", "eth0")
     assert "no interface on this host has the node's data address" in str(
-        one.install(network())["net0"]
+        host.install(network())["net0"]
     )
 
 
-def test_a_network_that_contains_a_host_address_is_not_created(one: Machine) -> None:
-    one.install(network())
-    one.ip("addr", "add", "10.128.0.9/32", "dev", "eth0")
-    one.ip("addr", "add", "10.128.1.9/32", "dev", "eth0")
-    made = one.install(network(), network(1))
+def test_a_network_that_contains_a_host_address_is_not_created(host: Machine) -> None:
+    host.install(network())
+    host.ip("addr", "add", "10.128.0.9/32", "dev", "eth0")
+    host.ip("addr", "add", "10.128.1.9/32", "dev", "eth0")
+    made = host.install(network(), network(1))
     assert made["net0"] == Bridge("swb5000", 1300), "an existing network is kept"
     assert "its subnet contains this host's address 10.128.1.9" in str(made["net1"])
 
 
-def test_host_subnets_exclude_overlays(one: Machine) -> None:
-    one.install(network())
-    one.ip("route", "add", "10.7.0.0/16", "via", "192.0.2.9")
-    one.ip("route", "add", "default", "via", "192.0.2.9")
-    found = {way.subnet: way.interface for way in asyncio.run(one.overlay.subnets())}
+def test_host_subnets_exclude_overlays(host: Machine) -> None:
+    host.install(network())
+    host.ip("route", "add", "10.7.0.0/16", "via", "192.0.2.9")
+    host.ip("route", "add", "default", "via", "192.0.2.9")
+    found = {route.subnet: route.interface for route in asyncio.run(host.overlay.subnets())}
     assert found == {"10.7.0.0/16": "eth0", "192.0.2.0/24": "eth0"}
 
 
-def test_nodes_share_the_gateway_address_but_not_its_mac(one: Machine, machine: str) -> None:
-    one.install(network())
-    mac = one.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
-    one.install()
+def test_nodes_share_the_gateway_address_but_not_its_mac(host: Machine, machine: str) -> None:
+    host.install(network())
+    mac = host.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
+    host.install()
     other = vxlan_overlay(machine, HandClock(), "n2")
     asyncio.run(other.install([network()]))
-    theirs = one.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
+    theirs = host.ip("-o", "link", "show", "dev", "swb5000").split("link/ether ")[1][:17]
     assert mac != theirs
     assert not {mac[:5], theirs[:5]} & {"02:42"}, "no container has it"
 
 
-def test_the_underlay_can_be_ipv6(one: Machine, machine: str) -> None:
-    one.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
-    overlay = vxlan_overlay(machine, one.clock, address="2001:db8::1")
+def test_the_underlay_can_be_ipv6(host: Machine, machine: str) -> None:
+    host.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
+    overlay = vxlan_overlay(machine, host.clock, address="2001:db8::1")
     wanted = network(peers={"10.128.0.7": "2001:db8::7"}, mtu_bytes=0)
     assert asyncio.run(overlay.install([wanted])) == {"net0": Bridge("swb5000", 1430)}
     [found] = asyncio.run(overlay.found())
     assert found.peers == {"10.128.0.7": "2001:db8::7"}
 
 
-def test_peers_on_the_same_node_need_no_entries(one: Machine) -> None:
-    one.install(network(peers={**PEERS, "10.128.0.9": "192.0.2.1"}))
-    [found] = asyncio.run(one.overlay.found())
+def test_peers_on_the_same_node_need_no_entries(host: Machine) -> None:
+    host.install(network(peers={**PEERS, "10.128.0.9": "192.0.2.1"}))
+    [found] = asyncio.run(host.overlay.found())
     assert found.peers == PEERS

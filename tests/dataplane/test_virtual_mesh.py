@@ -72,8 +72,8 @@ async def test_lookups_for_unknown_addresses_are_limited(
     stage: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     callers, looks = Callers(socket.if_nametoindex("br0")), count()
-    look = callers._look
-    monkeypatch.setattr(callers, "_look", lambda: (next(looks), look())[1])
+    look = callers._scan
+    monkeypatch.setattr(callers, "_scan", lambda: (next(looks), look())[1])
     assert not any(callers.namespace_of(f"10.5.0.{number}") for number in range(100, 200))
     assert callers.namespace_of(stage.address("c"))
     assert next(looks) == STRANGERS_MAX

@@ -33,7 +33,7 @@ async def tasks_on_other_nodes_and_processes_answer_too(stage: Stage, protocol: 
 
 @pytest.mark.timeout(600)
 async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
+    monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
     monkeypatch.setattr(data_plane, "ASKED", 9)  # round robin reaches every task in few requests
     async with stages.machines(IpvsRouter) as stage:
         await asyncio.to_thread(check_ipvs)
@@ -64,7 +64,7 @@ async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch
 async def test_docker_user_applies_to_ipvs(
     monkeypatch: pytest.MonkeyPatch, verb: str, when: str
 ) -> None:
-    monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
+    monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
     async with stages.machines(IpvsRouter) as stage:
         await check_user_rules(stage, verb, when)
 

@@ -27,7 +27,7 @@ from tests.guest import OF_SCTP
 async def test_nftables_passes_the_conformance_checks_for_sctp(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(stages, "PATIENCE_S", 3.0)
+    monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)
     monkeypatch.setattr(data_plane, "ASKED", 40)
     async with stages.machines() as stage:
         for promise in (
@@ -80,7 +80,7 @@ async def who_comes_where_nobody_stands_is_refused_at_once(stage: Machines, prot
     begun = time.monotonic()
     assert await stage.ask(protocol) == NOBODY
     assert await stage.ask_virtual(protocol, "c") == NOBODY
-    assert time.monotonic() - begun < stages.PATIENCE_S
+    assert time.monotonic() - begun < stages.TIMEOUT_S
 
 
 def refuses_everybody() -> None:

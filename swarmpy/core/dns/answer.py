@@ -53,7 +53,7 @@ def leads_to_other_ports(service: ServiceEndpoints) -> bool:
 
     A client that connected directly to the tasks would then use the wrong port.
     """
-    return any(to != one.port for one in service.balancer.ports for to in one.targets.values())
+    return any(to != port.port for port in service.balancer.ports for to in port.targets.values())
 
 
 def within_reach(
@@ -69,13 +69,13 @@ def within_reach(
     reachable. `with_virtual` is False if this node does not serve VIPs.
     """
     for service in services:
-        local = {one.network_id for one in service.networks} - set(spanning)
+        local = {network.network_id for network in service.networks} - set(spanning)
         if not local and with_virtual:
             yield service
             continue
         yield replaced(
             service,
-            networks=[_network(one, with_virtual=with_virtual) for one in service.networks],
+            networks=[_network(network, with_virtual=with_virtual) for network in service.networks],
             members=[
                 member if member.node_id in here else _far(member, local)
                 for member in service.members
@@ -94,7 +94,7 @@ def _far(member: ServiceMember, local: Collection[str]) -> ServiceMember:
         task_id=member.task_id,
         node_id=member.node_id,
         name=member.name,
-        addresses=[one for one in member.addresses if one.network_id not in local],
+        addresses=[address for address in member.addresses if address.network_id not in local],
     )
 
 
@@ -134,11 +134,13 @@ def _is_ours(book: Book, name: str) -> bool:
 
 def _elsewhere(book: Book, asker: Asker, what: Meaning, kind: str) -> Answer | None:
     """Answer for a service with an external name, which may itself be a name in the cluster."""
-    name = next((one.external_name for one in what.services if one.external_name), "").strip(".")
+    name = next(
+        (service.external_name for service in what.services if service.external_name), ""
+    ).strip(".")
     if not name:
         return None
     known = meaning(book, name.lower(), asker)
-    if known is not None and not any(one.external_name for one in known.services):
+    if known is not None and not any(service.external_name for service in known.services):
         return _addresses(book, known, asker, kind)
     return Answer(instead=name)
 
@@ -149,7 +151,7 @@ def _addresses(book: Book, what: Meaning, asker: Asker, kind: str) -> Answer:
             found = addresses_of(what, asker)
         case "AAAA":
             ipv4 = addresses_of(_tasks_alone(what), asker)
-            found = [ipv6 for one in ipv4 if (ipv6 := book.dual_stack.ipv6(one))]
+            found = [ipv6 for address in ipv4 if (ipv6 := book.dual_stack.ipv6(address))]
         case _:
             found = []
     return Answer(tuple(map(AddressRecord, found)))
@@ -160,7 +162,7 @@ def _tasks_alone(what: Meaning) -> Meaning:
 
     Load balancers with their own ports are omitted, because the tasks' ports may differ.
     """
-    direct = tuple(one for one in what.services if not one.balancer.ports)
+    direct = tuple(service for service in what.services if not service.balancer.ports)
     return replace(what, services=direct, each=True)
 
 
@@ -194,10 +196,10 @@ def _ports(service: ServiceEndpoints, port: str, protocol: str, asker: Asker) ->
             if _is_meant(frontend.port, frontend.port.target, port, protocol):
                 yield frontend.port.target
         return
-    has_address = any(one.virtual_address for one in shared(service, asker))
-    for one in service.balancer.ports:
-        if _is_meant(one, one.port, port, protocol):
-            yield one.port if has_address else min(one.targets.values(), default=one.port)
+    has_address = any(network.virtual_address for network in shared(service, asker))
+    for entry in service.balancer.ports:
+        if _is_meant(entry, entry.port, port, protocol):
+            yield entry.port if has_address else min(entry.targets.values(), default=entry.port)
 
 
 def _is_meant(one: PortConfig | VirtualPort, number: int, port: str, protocol: str) -> bool:
@@ -221,7 +223,7 @@ def _reverse(book: Book, asker: Asker, name: str, kind: str) -> Answer | None:
     if owner is None or owner.network_id not in asker.networks:
         inside = (book.subnets.get(key) for key in asker.networks)
         known = ipaddress.ip_address(address)
-        return NO_SUCH_NAME if any(known in one for one in inside if one) else None
+        return NO_SUCH_NAME if any(known in subnet for subnet in inside if subnet) else None
     if kind != "PTR":
         return Answer()
     return Answer((PointerRecord(canonical(book, owner.service, owner.member, address)),))

@@ -97,7 +97,7 @@ def addresses_of(what: Meaning, asker: Asker) -> list[str]:
 
 def address_of(member: ServiceMember, asker: Asker) -> str:
     """Return a task's address on a network that it shares with the client, or "" if none."""
-    on = {one.network_id: one.address for one in member.addresses}
+    on = {address.network_id: address.address for address in member.addresses}
     return plain(next((on[key] for key in asker.networks if key in on), ""))
 
 
@@ -169,7 +169,7 @@ def _tasks_named(
         for service in services
         for member in service.members
         if label in own_names(service, member)
-        or any(label == dashed(plain(one.address)) for one in member.addresses)
+        or any(label == dashed(plain(address.address)) for address in member.addresses)
     ]
 
 
@@ -187,7 +187,7 @@ def _nearest(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ..
     A service may have the same name as the load balancer in front of it.
     """
     found = tuple(services)
-    return tuple(one for one in found if one.HasField("balancer")) or found
+    return tuple(service for service in found if service.HasField("balancer")) or found
 
 
 def _of_services(services: Iterable[ServiceEndpoints]) -> Meaning | None:

@@ -42,7 +42,7 @@ class Page:
         self.order = (service.HasField("balancer"), service.id)
         self.whole = service.name.lower()
         self.short = (namespace(service), short_name(service))
-        aliases = (alias.lower() for one in service.networks for alias in one.aliases)
+        aliases = (alias.lower() for network in service.networks for alias in network.aliases)
         self.others = {self.short[1], *aliases}
 
     @cached_property
@@ -53,7 +53,9 @@ class Page:
         """
         service = self.service
         members = () if service.HasField("balancer") else service.members
-        return {at: who for one in members for at, who in _asking(one.addresses, service.stack)}
+        return {
+            at: who for member in members for at, who in _asking(member.addresses, service.stack)
+        }
 
     @cached_property
     def own_names(self) -> list[tuple[str, ServiceMember]]:
@@ -64,18 +66,18 @@ class Page:
     def owners(self) -> dict[str, Owner]:
         service = self.service
         return {
-            plain(one.address): Owner(service, one.network_id, member)
+            plain(address.address): Owner(service, address.network_id, member)
             for member in service.members
-            for one in member.addresses
+            for address in member.addresses
         } | {
-            plain(one.virtual_address): Owner(service, one.network_id, None)
-            for one in service.networks
-            if one.virtual_address
+            plain(network.virtual_address): Owner(service, network.network_id, None)
+            for network in service.networks
+            if network.virtual_address
         }
 
     @cached_property
     def samples(self) -> dict[str, str]:
-        return _samples(one for member in self.service.members for one in member.addresses)
+        return _samples(address for member in self.service.members for address in member.addresses)
 
 
 class _Index:
@@ -116,7 +118,7 @@ class Book:
 
     @cached_property
     def _pages(self) -> list[Page]:
-        pages = (one if isinstance(one, Page) else Page(one) for one in self._given)
+        pages = (source if isinstance(source, Page) else Page(source) for source in self._given)
         return sorted(pages, key=attrgetter("order"))
 
     @cached_property
@@ -153,9 +155,9 @@ class Book:
     @cached_property
     def subnets(self) -> dict[str, Subnet]:
         """Network id -> subnet, for each network in which a task address is known."""
-        samples = _samples(one for task in self._tasks for one in task.addresses)
+        samples = _samples(address for task in self._tasks for address in task.addresses)
         samples |= _joined(page.samples for page in self._pages)
-        return {key: ipaddress.ip_interface(one).network for key, one in samples.items()}
+        return {key: ipaddress.ip_interface(cidr).network for key, cidr in samples.items()}
 
     def on(self, network_id: str) -> list[ServiceEndpoints]:
         """Return the services attached to a network."""
@@ -169,11 +171,13 @@ class Book:
         Services in the client's own stack take precedence, then an exact match of the full name,
         then services in other stacks. Several services can share a name only as an alias.
         """
-        others = [one for one in self._index.other.get(name, ()) if _goes_by(one, name, asker)]
+        others = [
+            service for service in self._index.other.get(name, ()) if _goes_by(service, name, asker)
+        ]
         for found in (
             self.in_namespace(name, asker.stack.lower() or NO_STACK, asker),
-            [one for one in others if one.stack == asker.stack],
-            [one for one in self._index.whole.get(name, ()) if shared(one, asker)],
+            [service for service in others if service.stack == asker.stack],
+            [service for service in self._index.whole.get(name, ()) if shared(service, asker)],
             others,
         ):
             if found:
@@ -182,10 +186,14 @@ class Book:
 
     def in_namespace(self, name: str, stack: str, asker: Asker) -> list[ServiceEndpoints]:
         """Return the service that has this name in the stack's manifest."""
-        return [one for one in self._index.short.get((stack, name), ()) if shared(one, asker)]
+        return [
+            service
+            for service in self._index.short.get((stack, name), ())
+            if shared(service, asker)
+        ]
 
     def has_namespace(self, stack: str, asker: Asker) -> bool:
-        return any(shared(one, asker) for one in self._index.stack.get(stack, ()))
+        return any(shared(service, asker) for service in self._index.stack.get(stack, ()))
 
     def tasks_called(self, name: str, asker: Asker) -> list[tuple[ServiceEndpoints, ServiceMember]]:
         """Return the tasks with this name, preferring those in the client's stack."""
@@ -194,7 +202,7 @@ class Book:
             for service, member in self._own_names.get(name, ())
             if shared(service, asker)
         ]
-        near = [one for one in found if one[0].stack == asker.stack]
+        near = [match for match in found if match[0].stack == asker.stack]
         return near or found
 
     @cached_property
@@ -215,13 +223,13 @@ class Book:
 
 
 def _asking(held: Sequence[NetworkAddress], stack: str) -> Iterator[tuple[str, Asker]]:
-    asker = Asker(tuple(one.network_id for one in held), stack)
-    return ((plain(one.address), asker) for one in held)
+    asker = Asker(tuple(entry.network_id for entry in held), stack)
+    return ((plain(entry.address), asker) for entry in held)
 
 
 def _samples(held: Iterable[NetworkAddress]) -> dict[str, str]:
     """Return one address per network, with its prefix length."""
-    return {one.network_id: one.address for one in held if "/" in one.address}
+    return {entry.network_id: entry.address for entry in held if "/" in entry.address}
 
 
 def _joined(parts: Iterable[dict[str, T]]) -> dict[str, T]:
@@ -230,7 +238,7 @@ def _joined(parts: Iterable[dict[str, T]]) -> dict[str, T]:
 
 def shared(service: ServiceEndpoints, asker: Asker) -> list[ServiceNetwork]:
     """Return the networks that the service shares with the client, in the client's order."""
-    of_service = {one.network_id: one for one in service.networks}
+    of_service = {network.network_id: network for network in service.networks}
     return [of_service[key] for key in asker.networks if key in of_service]
 
 
@@ -245,8 +253,10 @@ def short_name(service: ServiceEndpoints) -> str:
 
 def own_names(service: ServiceEndpoints, member: ServiceMember) -> Iterator[str]:
     """Yield the names that identify a task within its service, shortest first."""
-    common = {alias for one in service.networks for alias in one.aliases}
-    names = {alias for one in member.addresses for alias in one.aliases if alias not in common}
+    common = {alias for network in service.networks for alias in network.aliases}
+    names = {
+        alias for address in member.addresses for alias in address.aliases if alias not in common
+    }
     if member.name:
         names |= {member.name, _without_stack(member.name, service)}
     yield from sorted({name.lower() for name in names}, key=lambda name: (len(name), name))
@@ -269,4 +279,4 @@ def _goes_by(service: ServiceEndpoints, name: str, asker: Asker) -> bool:
     networks = shared(service, asker)
     if short_name(service) == name:
         return bool(networks)
-    return any(alias.lower() == name for one in networks for alias in one.aliases)
+    return any(alias.lower() == name for network in networks for alias in network.aliases)

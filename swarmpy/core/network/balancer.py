@@ -47,7 +47,7 @@ def is_asked(spec: LoadBalancerSpec, task: Task) -> bool:
 def weight_of(spec: LoadBalancerSpec, task: Task) -> int:
     """Return a selected task's relative share of connections."""
     labels = labels_of(task.spec)
-    fits = (one.weight for one in spec.weights if labels.get(one.label) == one.value)
+    fits = (weight.weight for weight in spec.weights if labels.get(weight.label) == weight.value)
     return next(fits, 1)
 
 
@@ -55,7 +55,7 @@ def target_of(port: BalancedPort, task: Task) -> int:
     """Return the task port that a load balancer port maps to; 0 if no port has that name."""
     if not port.target_name:
         return port.target or port.port
-    named = (one.target for one in task.ports if one.name == port.target_name)
+    named = (entry.target for entry in task.ports if entry.name == port.target_name)
     return next(named, 0)
 
 
@@ -107,7 +107,10 @@ def _reached(port: BalancedPort) -> Iterator[PortConfig]:
 
     Any node may have a route to the port. External addresses serve it at that same number.
     """
-    for published, address in ((port.published, ""), *((port.port, one) for one in port.addresses)):
+    for published, address in (
+        (port.published, ""),
+        *((port.port, address) for address in port.addresses),
+    ):
         yield PortConfig(
             name=port.name,
             protocol=port.protocol,
@@ -128,7 +131,7 @@ def _backends(
 def _networks(
     row: LoadBalancer, find_network: Callable[[str], Network | None]
 ) -> Iterator[ServiceNetwork]:
-    virtual = {one.network_id: one.address for one in row.virtual_addresses}
+    virtual = {vip.network_id: vip.address for vip in row.virtual_addresses}
     for attachment in row.spec.networks:
         network = find_network(attachment.network)
         if network is not None and needs_subnet(network):

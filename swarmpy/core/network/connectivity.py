@@ -86,14 +86,18 @@ class Traffic:
         unready.
         """
         limited = [
-            one for one in self.book.services if one.id in self.limited_ids or one.balancer.unready
+            service
+            for service in self.book.services
+            if service.id in self.limited_ids or service.balancer.unready
         ]
         return set[str]().union(*map(tasks_of, limited))
 
     @cached_property
     def limited_addresses(self) -> set[str]:
         """Addresses of local tasks whose egress is restricted."""
-        return {address for one in self.guards if one.limits_egress for address in one.addresses}
+        return {
+            address for guard in self.guards if guard.limits_egress for address in guard.addresses
+        }
 
 
 def trials_of(traffic: Traffic) -> tuple[list[Trial], list[str]]:
@@ -142,7 +146,7 @@ def _known_name(book: Book, network_id: str, address: str) -> tuple[str, frozens
         name = canonical(book, service, None, "")
         said = answer(book, asker, name, "A")
         records = said.records if said else ()
-        if means := {one.address for one in records if isinstance(one, AddressRecord)}:
+        if means := {record.address for record in records if isinstance(record, AddressRecord)}:
             return name, frozenset(means)
     return book.domain, frozenset()
 
@@ -153,11 +157,13 @@ def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
         if end.address in traffic.limited_addresses:
             continue
         for service in traffic.book.on(network_id):
-            held = {one.network_id: one.virtual_address for one in service.networks}[network_id]
+            held = {network.network_id: network.virtual_address for network in service.networks}[
+                network_id
+            ]
             tasks = {
                 member.task_id
                 for member in service.members
-                if any(one.network_id == network_id for one in member.addresses)
+                if any(address.network_id == network_id for address in member.addresses)
             }
             port = _port_of(service)
             if held and port and tasks and tasks.isdisjoint(traffic.limited_tasks):
@@ -167,16 +173,16 @@ def _virtual(traffic: Traffic, ends: Mapping[str, End]) -> Iterator[Trial]:
 def _port_of(service: ServiceEndpoints) -> int:
     """Return a TCP port to check at a service's VIP, preferably a declared one; 0 if none."""
     if service.balancer.ports:
-        own = (one for one in service.balancer.ports if one.targets)
-        return next((one.port for one in own if protocol_word(one.protocol) == TCP), 0)
-    ports = (one.port for one in service.frontends)
-    return next((one.target for one in ports if protocol_word(one.protocol) == TCP), ANY_PORT)
+        own = (port for port in service.balancer.ports if port.targets)
+        return next((port.port for port in own if protocol_word(port.protocol) == TCP), 0)
+    ports = (frontend.port for frontend in service.frontends)
+    return next((port.target for port in ports if protocol_word(port.protocol) == TCP), ANY_PORT)
 
 
 def _published(traffic: Traffic) -> Iterator[Trial]:
     """Yield a check for each published TCP port that has ready tasks."""
     for listener, endpoints in sorted(traffic.published.items()):
-        tasks = {one.task_id for one in endpoints}
+        tasks = {endpoint.task_id for endpoint in endpoints}
         is_everywhere = listener.protocol == TCP and not listener.address
         if is_everywhere and tasks and tasks.isdisjoint(traffic.limited_tasks):
             yield Trial(PUBLISHED, traffic.host, listener.port)

@@ -59,11 +59,11 @@ class DualStack:
     @classmethod
     def of(cls, networks: Iterable[Network]) -> DualStack:
         found = ((row.subnet, row.ipv6_subnet) for row in networks if row.subnet)
-        return cls(tuple(sorted(one for one in found if one[1])))
+        return cls(tuple(sorted(pair for pair in found if pair[1])))
 
     @cached_property
     def _spans(self) -> tuple[tuple[IPv4Network, IPv6Network], ...]:
-        return tuple((IPv4Network(one), IPv6Network(other)) for one, other in self.subnets)
+        return tuple((IPv4Network(subnet), IPv6Network(other)) for subnet, other in self.subnets)
 
     def ipv6(self, address: str) -> str:
         """Return the IPv6 address that corresponds to an IPv4 address, or "" if none."""
@@ -105,6 +105,6 @@ class DualStack:
         both.addresses.extend(filter(None, map(self.ipv6, guard.addresses)))
         for opening in (*both.ingress, *both.egress):
             opening.subnets.extend(
-                [ipv6 for one in opening.subnets for ipv6 in self.subnets_of(one)]
+                [ipv6 for subnet in opening.subnets for ipv6 in self.subnets_of(subnet)]
             )
         return both

@@ -97,7 +97,7 @@ def _networks(
     service: Service, live: Iterable[Task], find_network: Callable[[str], Network | None]
 ) -> Iterator[ServiceNetwork]:
     """Yield the spec's networks, then those used only by tasks from before an update."""
-    virtual = {one.network_id: one.address for one in service.virtual_addresses}
+    virtual = {vip.network_id: vip.address for vip in service.virtual_addresses}
     seen: set[str] = set()
     for attachment in service.spec.task.networks:
         network = find_network(attachment.network)

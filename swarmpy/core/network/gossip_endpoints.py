@@ -100,7 +100,9 @@ def _is_right(balancer: ServiceEndpoints, heard: Heard) -> bool:
 
 def tasks_of(balancer: ServiceEndpoints) -> set[str]:
     """Return the ids of the tasks in a service's endpoints."""
-    behind_ports = {one.task_id for frontend in balancer.frontends for one in frontend.backends}
+    behind_ports = {
+        backend.task_id for frontend in balancer.frontends for backend in frontend.backends
+    }
     return behind_ports | {member.task_id for member in balancer.members}
 
 

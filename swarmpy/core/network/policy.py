@@ -183,7 +183,7 @@ def _subnets(peers: Iterable[PolicyPeer], groups: Iterable[Group]) -> list[str]:
     for peer in peers:
         if peer.subnet:
             found += _without(peer.subnet, getattr(peer, "except"))
-    return [str(one) for one in ipaddress.collapse_addresses(found)]
+    return [str(subnet) for subnet in ipaddress.collapse_addresses(found)]
 
 
 def _blocks(addresses: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
@@ -192,7 +192,7 @@ def _blocks(addresses: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
     There are few, because tasks get consecutive addresses.
     """
     numbers = sorted({int(ipaddress.IPv4Address(address)) for address in addresses})
-    for _, run in itertools.groupby(enumerate(numbers), lambda one: one[1] - one[0]):
+    for _, run in itertools.groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
         whole = [number for _, number in run]
         first, last = (ipaddress.IPv4Address(number) for number in (whole[0], whole[-1]))
         yield from ipaddress.summarize_address_range(first, last)
@@ -203,9 +203,9 @@ def _without(subnet: str, exceptions: Iterable[str]) -> list[ipaddress.IPv4Netwo
     for text in exceptions:
         hole = ipaddress.IPv4Network(text, strict=False)
         pieces = (
-            one.address_exclude(hole) if hole.subnet_of(one) else [one]
-            for one in left
-            if not one.subnet_of(hole)
+            block.address_exclude(hole) if hole.subnet_of(block) else [block]
+            for block in left
+            if not block.subnet_of(hole)
         )
         left = [piece for some in pieces for piece in some]
     return left

@@ -128,7 +128,7 @@ class RoutingTables:
 
 def routing_table(balancers: Iterable[ServiceEndpoints], here: Here = NOWHERE) -> RoutingTable:
     """Return a node's routing table. If two services claim a port, the smaller id wins."""
-    return RoutingTables().next({one.id: one for one in balancers}, here)
+    return RoutingTables().next({service.id: service for service in balancers}, here)
 
 
 def _shape(part: RoutingTable | None) -> object:
@@ -157,20 +157,20 @@ def _joined(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
     return RoutingTable(
         endpoints,
         virtual,
-        frozenset(one for part in parts for one in part.own),
+        frozenset(port for part in parts for port in part.own),
         ports,
-        frozenset(one for part in parts for one in part.by_client if keeper[one] is part),
-        frozenset(one for part in parts for one in part.proxy_protocol if keeper[one] is part),
-        frozenset(one for part in parts for one in part.snat if keeper[one] is part),
+        frozenset(port for part in parts for port in part.by_client if keeper[port] is part),
+        frozenset(port for part in parts for port in part.proxy_protocol if keeper[port] is part),
+        frozenset(port for part in parts for port in part.snat if keeper[port] is part),
     )
 
 
 def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
     """Return the routing table for a single service."""
     frontends = {
-        _listener(one.port.protocol, one.port.published, one.port.address): one
-        for one in reversed(balancer.frontends)
-        if one.port.published
+        _listener(frontend.port.protocol, frontend.port.published, frontend.port.address): frontend
+        for frontend in reversed(balancer.frontends)
+        if frontend.port.published
     }
     virtual: dict[Virtual, tuple[str, ...]] = {}
     ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
@@ -178,13 +178,13 @@ def _part(_id: str, balancer: ServiceEndpoints, here: Here) -> RoutingTable:
         virtual[address] = () if balancer.balancer.ports else tuple(at for at, _ in members)
         ports.update(_ports(balancer, address, members))
     return RoutingTable(
-        {key: _behind(one, balancer.balancer, here) for key, one in frontends.items()},
+        {key: _behind(frontend, balancer.balancer, here) for key, frontend in frontends.items()},
         virtual,
         frozenset(_own(balancer, here)),
         ports,
         frozenset(frontends if balancer.balancer.by_client else ()),
-        frozenset(key for key, one in frontends.items() if one.port.proxy_protocol),
-        frozenset(key for key, one in frontends.items() if one.port.snat),
+        frozenset(key for key, frontend in frontends.items() if frontend.port.proxy_protocol),
+        frozenset(key for key, frontend in frontends.items() if frontend.port.snat),
     )
 
 
@@ -217,7 +217,7 @@ def _endpoint(backend: Backend, here: Here) -> Endpoint:
 
 
 def _own(balancer: ServiceEndpoints, here: Here) -> Iterator[str]:
-    virtual = {one.network_id for one in balancer.networks if one.virtual_address}
+    virtual = {network.network_id for network in balancer.networks if network.virtual_address}
     for member in balancer.members:
         if member.node_id == here.node_id:
             for held in member.addresses:
@@ -244,9 +244,9 @@ def _virtual(
 
     A bridge network is local to each node, so its VIPs include only local tasks.
     """
-    for one in balancer.networks:
-        network = here.networks.get(one.network_id)
-        if network is None or not one.virtual_address:
+    for attached in balancer.networks:
+        network = here.networks.get(attached.network_id)
+        if network is None or not attached.virtual_address:
             continue
         everywhere = here.makes_overlays and is_overlay(network.spec)
         found = sorted(
@@ -257,4 +257,4 @@ def _virtual(
             if held.network_id == network.id
             for _ in range(balancer.balancer.weights.get(member.task_id, 1))
         )
-        yield Virtual(one.virtual_address, network.subnet), found
+        yield Virtual(attached.virtual_address, network.subnet), found

@@ -84,12 +84,14 @@ def local_ports(tasks: Iterable[Task], networks: Mapping[str, Network]) -> Itera
     """Yield the ports of this node's tasks."""
     for task in tasks:
         for binding in () if is_ended(task) else task.status.ports:
-            held = {one.address.partition("/")[0] for one in task.addresses} | {binding.address}
+            held = {address.address.partition("/")[0] for address in task.addresses} | {
+                binding.address
+            }
             yield LocalPort(
                 protocol_word(binding.protocol),
                 binding.host_port,
                 _is_private(task, binding),
-                any_encrypted(networks.get(one.network_id) for one in task.addresses),
+                any_encrypted(networks.get(address.network_id) for address in task.addresses),
                 binding.target,
                 tuple(sorted(held - {""})),
             )
@@ -154,10 +156,10 @@ def unready_ports(
 ) -> dict[NodePort, bool]:
     """Return the ports in these endpoints, all encrypted. `hosts` are addresses by node id."""
     return {
-        NodePort(hosts[one.owner_id], protocol_word(binding.protocol), binding.host_port): True
-        for one in endpoints
-        if one.owner_id in hosts
-        for binding in one.ports
+        NodePort(hosts[endpoint.owner_id], protocol_word(binding.protocol), binding.host_port): True
+        for endpoint in endpoints
+        if endpoint.owner_id in hosts
+        for binding in endpoint.ports
     }
 
 

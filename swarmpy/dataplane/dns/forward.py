@@ -28,7 +28,7 @@ log = structlog.get_logger()
 
 SERVER_TIMEOUT_S: Final = 1.5
 """Per resolver. Two timeouts must not exceed the client's own, which is 4 s for engines."""
-AT_ONCE_MAX: Final = 512
+IN_FLIGHT_MAX: Final = 512
 DNS_PORT: Final = 53
 _TRY_THE_NEXT: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
 
@@ -61,7 +61,7 @@ class Forwarder:
 
     def has_room(self, question: Question) -> bool:
         """Return whether the query can be forwarded without exceeding the concurrency limit."""
-        return len(self._waiting) < AT_ONCE_MAX or _key(question) in self._waiting
+        return len(self._waiting) < IN_FLIGHT_MAX or _key(question) in self._waiting
 
     async def ask(self, question: Question) -> dns.message.Message | None:
         """Return the upstream response, or None if no resolver responds."""

@@ -32,12 +32,12 @@ def chains(rules: Rules, user_chain: str = "") -> str:
     `user_chain` is the administrator's chain for published ports; empty if there is none.
     """
     marks = [
-        f"-s {one.subnet} -d {one.address} -j MARK --set-mark {mark_of(one.address)}"
-        for one, tasks in rules.virtual.items()
+        f"-s {vip.subnet} -d {vip.address} -j MARK --set-mark {mark_of(vip.address)}"
+        for vip, tasks in rules.virtual.items()
         if tasks
     ]
     lines = ["*mangle", *_chain(marks), "*filter"]
-    filters = [rule for one in rules.virtual for rule in _let_in(rules, one)]
+    filters = [rule for vip in rules.virtual for rule in _let_in(rules, vip)]
     if user_chain:
         filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
     lines += _chain(filters)

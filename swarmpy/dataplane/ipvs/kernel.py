@@ -120,7 +120,7 @@ class IpvsKernel:
         firewall.restore(chains(rules, firewall.USER_CHAIN if firewall.has_user_chain() else ""))
         for table, chain in ENTRIES:
             firewall.add(table, chain, "-j", CHAIN, first=True)
-        answered, virtual = self._routes.answered(), {one.address for one in rules.virtual}
+        answered, virtual = self._routes.answered(), {vip.address for vip in rules.virtual}
         services = wanted(rules, self._addresses(), self._scheduler)
         todo = list(steps(self._found(), services))
         for step in todo:
@@ -135,8 +135,8 @@ class IpvsKernel:
             return {self._published_address}
         with _refusals():
             found = self._addresses_of.get_addr(family=socket.AF_INET)
-            addresses = {str(one.get_attr("IFA_LOCAL")) for one in found}
-        return {one for one in addresses if not one.startswith("127.")}
+            addresses = {str(address.get_attr("IFA_LOCAL")) for address in found}
+        return {address for address in addresses if not address.startswith("127.")}
 
     def _found(self) -> Services:
         """Return SwarmPy's services in the kernel."""
@@ -149,8 +149,8 @@ class IpvsKernel:
                     continue
                 front = _front(said)
                 weights, busy = {}, {}
-                for one in self._ipvs.dest("dump", service=_service(front)):
-                    dest = one.get_attr("IPVS_CMD_ATTR_DEST")
+                for entry in self._ipvs.dest("dump", service=_service(front)):
+                    dest = entry.get_attr("IPVS_CMD_ATTR_DEST")
                     back = (
                         str(dest.get_attr("IPVS_DEST_ATTR_ADDR")),
                         int(dest.get_attr("IPVS_DEST_ATTR_PORT")),

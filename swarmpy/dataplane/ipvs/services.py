@@ -74,9 +74,9 @@ def wanted(rules: Rules, addresses: Collection[str], scheduler: str = IN_TURN) -
         return Service(scheduler, Counter(sorted(backs)), {})
 
     services = {
-        Front(one.address, one.listener): service(targets)
-        for one, targets in rules.ports.items()
-        if one.address not in rules.external or one.address in addresses
+        Front(port.address, port.listener): service(targets)
+        for port, targets in rules.ports.items()
+        if port.address not in rules.external or port.address in addresses
     }
     for listener, hops in rules.published.items():
         everywhere = service(ways(hops))

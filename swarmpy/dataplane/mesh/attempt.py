@@ -32,9 +32,9 @@ class Attempt:
         "_address",
         "_balancer",
         "_began_s",
+        "_factory",
         "_on_end",
         "_pending",
-        "_place",
         "_port",
         "_reactor",
         "_tried",
@@ -52,7 +52,7 @@ class Attempt:
 
         `on_end` receives the upstream connection, or None after the client has been closed.
         """
-        self.client, self._address, self._port, self._place = caller
+        self.client, self._address, self._port, self._factory = caller
         self._reactor = reactor
         self._balancer = balancer
         self._on_end = on_end
@@ -85,7 +85,7 @@ class Attempt:
     def _connect(self, target: Target) -> bool:
         """Start connecting. Return False if that fails immediately."""
         try:
-            server = self._place.socket_for(self._address, target.family, socket.SOCK_STREAM)
+            server = self._factory.socket_for(self._address, target.family, socket.SOCK_STREAM)
         except OSError:  # no file descriptor left
             return False
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

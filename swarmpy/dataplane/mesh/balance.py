@@ -67,7 +67,9 @@ class Balancer:
 
     def set_endpoints(self, endpoints: Sequence[Endpoint]) -> None:
         """Replace the endpoints. Those that remain keep their connection counts."""
-        self._targets = {one: self._targets.get(one) or Target(one) for one in endpoints}
+        self._targets = {
+            endpoint: self._targets.get(endpoint) or Target(endpoint) for endpoint in endpoints
+        }
         for endpoint, weight in Counter(endpoints).items():
             self._targets[endpoint].weight = weight
         self._all = [self._targets[endpoint] for endpoint in endpoints]
@@ -88,8 +90,8 @@ class Balancer:
             return drawn(client, choice, lambda target: target.endpoint.task_id)
         first = int(self._rng.random() * count)
         second = first - 1 - int(self._rng.random() * (count - 1))  # never the same index
-        one, other = choice[first], choice[second]
-        return one if one.open * other.weight <= other.open * one.weight else other
+        left, right = choice[first], choice[second]
+        return left if left.open * right.weight <= right.open * left.weight else right
 
     def refused(self, target: Target, now_s: float) -> None:
         """Avoid a target for a while, unless the client chose the port, which may just be

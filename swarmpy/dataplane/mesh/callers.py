@@ -45,7 +45,7 @@ class Callers:
         """
         may_look = address not in self._strangers and len(self._strangers) < STRANGERS_MAX
         if (found := self._remembered(address)) is None and may_look:
-            self._known = dict(self._look())
+            self._known = dict(self._scan())
             if (found := self._remembered(address)) is None:
                 self._strangers.add(address)
         return found
@@ -61,7 +61,7 @@ class Callers:
                 return path
         return None
 
-    def _look(self) -> Iterator[tuple[str, tuple[Path, int]]]:
+    def _scan(self) -> Iterator[tuple[str, tuple[Path, int]]]:
         """Scan the namespaces on the bridge. Others are ignored: they can claim any address."""
         with closing(Netlink(ROUTE)) as route:
             asked = Message(
@@ -89,7 +89,10 @@ def addresses_in(namespace: Path | None) -> dict[str, int]:
 def _namespaces() -> dict[int, Path]:
     """Return the namespaces that have a name or a process, by inode."""
     found: dict[int, Path] = {}
-    for path in (*DIRECTORY.glob("*"), *(one / "ns/net" for one in Path("/proc").glob("[0-9]*"))):
+    for path in (
+        *DIRECTORY.glob("*"),
+        *(process / "ns/net" for process in Path("/proc").glob("[0-9]*")),
+    ):
         with suppress(OSError):
             found.setdefault(path.stat().st_ino, path)
     return found

@@ -73,7 +73,9 @@ class Switchboard:
             if (port := self._ports.get(listener)) is not None:
                 port.balancer.by_client = listener in table.by_client
                 port.balancer.tells_client = listener in table.proxy_protocol
-        self._true = without(wanted, [one for one in steps.due if one not in self._ports])
+        self._true = without(
+            wanted, [listener for listener in steps.due if listener not in self._ports]
+        )
         return unopened
 
     def owes_answers(self) -> bool:

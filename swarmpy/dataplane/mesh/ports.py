@@ -61,9 +61,11 @@ def served_by_others(listeners: Collection[Listener], host: str) -> set[Listener
     The kernel would refuse to bind that port a second time.
     """
     return {
-        one
-        for one in listeners
-        if one.address and replace(one, address="") in listeners and _answers_at(host, one.address)
+        listener
+        for listener in listeners
+        if listener.address
+        and replace(listener, address="") in listeners
+        and _answers_at(host, listener.address)
     }
 
 

@@ -36,13 +36,13 @@ CHANGES: Final = READABLE | UNFINISHED | select.EPOLLET
 class Side:
     """One of the two sockets."""
 
-    __slots__ = ("said_all", "sock", "waiting")
+    __slots__ = ("at_eof", "pending", "sock")
 
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
-        self.waiting = b""
+        self.pending = b""
         """Data not yet written to this socket. The other side is not read until it is empty."""
-        self.said_all = False
+        self.at_eof = False
         """This side has sent EOF, and all its data has been forwarded."""
 
 
@@ -98,9 +98,9 @@ class Relay:
     def _ready(self, side: Side, other: Side, events: int) -> None:
         """Handle events on `side`, and transfer as much as possible."""
         try:
-            if events & WRITABLE and side.waiting:
+            if events & WRITABLE and side.pending:
                 self._flush(side, other)
-            if events & READABLE and not other.waiting and not side.said_all:
+            if events & READABLE and not other.pending and not side.at_eof:
                 self._carry(side, other, events)
         except OSError:
             self.abort()
@@ -124,10 +124,10 @@ class Relay:
                 sent = 0
             length = len(data)
             if sent < length:
-                other.waiting = data[sent:]
+                other.pending = data[sent:]
             elif length == READ_BYTES:
-                other.waiting = self._reactor.pipe.move(side.sock, other.sock)
-            if other.waiting:
+                other.pending = self._reactor.pipe.move(side.sock, other.sock)
+            if other.pending:
                 self._watch(other, side, CHANGES | WRITABLE)
                 return
             if length < READ_BYTES and not events & UNFINISHED:
@@ -138,16 +138,16 @@ class Relay:
     def _flush(self, side: Side, other: Side) -> None:
         """Write the data that `side` did not accept earlier."""
         try:
-            sent = side.sock.send(side.waiting)
+            sent = side.sock.send(side.pending)
         except BlockingIOError:
             return
-        side.waiting = side.waiting[sent:]
-        if not side.waiting:
+        side.pending = side.pending[sent:]
+        if not side.pending:
             self._carry(other, side, URGENT)  # read whatever has arrived in the meantime
 
     def _pass_end(self, side: Side, other: Side) -> None:
-        side.said_all = True
-        if not other.said_all:
+        side.at_eof = True
+        if not other.at_eof:
             other.sock.shutdown(SHUT_WR)
             return
         self._reactor.retire(self._client.sock)

@@ -74,7 +74,7 @@ class MeshRouter:
 
         Returns: (protocol, port) -> error, for each port that could not be opened.
         """
-        guards = {one.id for one in table.guards}
+        guards = {guard.id for guard in table.guards}
         if guards - self._not_kept:
             log.error("policies_not_kept", policies=sorted(guards), why="requires nftables")
         self._not_kept = guards

@@ -83,7 +83,10 @@ def _program(sockets: int) -> list[bytes]:
 
 def _bpf(command: int, layout: str, *fields: int | bytes) -> int:
     """Call bpf(2) and return its result. Fields of type bytes are passed as pointers."""
-    kept = [ctypes.create_string_buffer(one) if isinstance(one, bytes) else one for one in fields]
-    numbers = (one if isinstance(one, int) else ctypes.addressof(one) for one in kept)
+    kept = [
+        ctypes.create_string_buffer(field) if isinstance(field, bytes) else field
+        for field in fields
+    ]
+    numbers = (buffer if isinstance(buffer, int) else ctypes.addressof(buffer) for buffer in kept)
     said = ctypes.create_string_buffer(struct.pack(f"={layout}", *numbers))
     return syscall("bpf", command, said, len(said))

@@ -14,7 +14,7 @@ from swarmpy.observe.metrics import MESH_CONNECTIONS, MESH_CONNECTIONS_OPEN
 
 CONNECTIONS_MAX: Final = 8192
 """Concurrent connections, with two descriptors each. More wait in the kernel's backlog."""
-LOOK_EVERY_S: Final = 0.5
+SWEEP_INTERVAL_S: Final = 0.5
 """Interval of the periodic sweep, and so the precision of connect timeouts."""
 
 _CARRIED: Final = MESH_CONNECTIONS.labels("carried")
@@ -90,7 +90,7 @@ class Traffic:
     def _look_later(self) -> None:
         self._looks = True
         self._looked_s = self._reactor.now_s
-        self._reactor.later(LOOK_EVERY_S, self._look)
+        self._reactor.later(SWEEP_INTERVAL_S, self._look)
 
     def _look(self) -> None:
         """Do periodic work, which short connections therefore never pay for."""

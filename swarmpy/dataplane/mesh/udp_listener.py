@@ -38,13 +38,13 @@ On a host with several addresses, replies must come from that same address.
 class Association:
     """One client and its endpoint."""
 
-    __slots__ = ("back", "last_s", "sock", "target")
+    __slots__ = ("last_s", "reply_sock", "sock", "target")
 
     def __init__(
-        self, sock: socket.socket, back: socket.socket, target: Target, now_s: float
+        self, sock: socket.socket, reply_sock: socket.socket, target: Target, now_s: float
     ) -> None:
         self.sock = sock
-        self.back = back
+        self.reply_sock = reply_sock
         """The socket from which replies are sent to the client."""
         self.target = target
         self.last_s = now_s
@@ -127,7 +127,7 @@ class UdpListener:
         try:
             sock.connect(target.address(port))
             if self._listener.port == EVERY_PORT:
-                association.back = self._place.open(replace(self._listener, port=port))
+                association.reply_sock = self._place.open(replace(self._listener, port=port))
         except OSError:
             self._refused(client, association)
             return None
@@ -152,7 +152,7 @@ class UdpListener:
                     return
                 association.last_s = self._reactor.now_s
                 try:
-                    association.back.sendmsg([self._buffer[:length]], [ancillary], 0, address)
+                    association.reply_sock.sendmsg([self._buffer[:length]], [ancillary], 0, address)
                 except OSError:
                     continue  # datagrams may be lost
 
@@ -166,8 +166,8 @@ class UdpListener:
         association = self._associations.pop(client)
         association.target.open -= 1
         self._reactor.retire(association.sock)
-        if association.back is not self._sock:
-            association.back.close()
+        if association.reply_sock is not self._sock:
+            association.reply_sock.close()
 
     def _sweep(self) -> None:
         silent_since_s = self._reactor.now_s - IDLE_S

@@ -88,7 +88,7 @@ class VirtualMeshRouter(MeshRouter):
             table = self._table
             if not (table.virtual or self._annexes):
                 return {}
-            self._subnets = {one.address: one.subnet for one in table.virtual}
+            self._subnets = {vip.address: vip.subnet for vip in table.virtual}
             wanted = set(self._subnets.values())
             await self._in_thread(self._build, wanted)
             unopened = await self._second.install(self._ours(table))
@@ -136,4 +136,6 @@ def _named_port(port: VirtualPort, leads: Leads) -> Ports:
 
 def _every_port(virtual: Virtual, tasks: tuple[str, ...]) -> Ports:
     behind = tuple(Endpoint(at, EVERY_PORT, at) for at in tasks)
-    return {Listener(one, EVERY_PORT, virtual.address): behind for one in CARRIED if behind}
+    return {
+        Listener(protocol, EVERY_PORT, virtual.address): behind for protocol in CARRIED if behind
+    }

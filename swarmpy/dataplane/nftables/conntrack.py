@@ -107,21 +107,21 @@ def forget_unanswered(netfilter: Netlink, rules: Rules, moved: Moved) -> None:
     unanswered = _number(_STATUS, 0) + _number(_STATUS_MASK, _SEEN_REPLY)
     for mark in (VIRTUAL_MARK, PUBLISHED_MARK):
         flows = list(_flows(netfilter, mark, {TCP}, unanswered))
-        _forget(netfilter, (one for one in flows if wanted.is_stray(one) and not one.is_open))
+        _forget(netfilter, (flow for flow in flows if wanted.is_stray(flow) and not flow.is_open))
 
 
 def _wanted(rules: Rules, moved: Moved, protocols: Collection[str]) -> _Wanted:
     return _Wanted(
-        virtual={one.address: frozenset(rules.virtual.get(one, ())) for one in moved.virtual},
+        virtual={vip.address: frozenset(rules.virtual.get(vip, ())) for vip in moved.virtual},
         ports={
-            one: frozenset(at for at, _ in rules.ports.get(one, ()))
-            for one in moved.ports
-            if one.listener.protocol in protocols
+            port: frozenset(at for at, _ in rules.ports.get(port, ()))
+            for port in moved.ports
+            if port.listener.protocol in protocols
         },
         published={
-            one: frozenset(hop.address for hop in rules.published.get(one, ()))
-            for one in moved.listeners
-            if one.protocol in protocols
+            listener: frozenset(hop.address for hop in rules.published.get(listener, ()))
+            for listener in moved.listeners
+            if listener.protocol in protocols
         },
     )
 

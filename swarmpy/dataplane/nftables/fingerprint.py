@@ -47,6 +47,6 @@ def _parts(netfilter: Netlink, family: str, table: str) -> Iterator[object]:
     sets = listed(_GET_SET)
     for part in (*itself, *listed(_GET_CHAIN), *listed(_GET_RULE), *sets):
         yield tuple(part.items())
-    for one in sets:
-        for some in listed(_GET_ELEMENTS, attribute(_SET, one[_SET])):
-            yield from ((one[_SET], element) for _, element in each_of(some[_ELEMENTS]))
+    for nft_set in sets:
+        for some in listed(_GET_ELEMENTS, attribute(_SET, nft_set[_SET])):
+            yield from ((nft_set[_SET], element) for _, element in each_of(some[_ELEMENTS]))

@@ -33,8 +33,8 @@ def guard_commands(guards: Sequence[Guard]) -> str:
 
 def _table(guards: Sequence[Guard]) -> Iterator[str]:
     yield f"add table {TABLE}"
-    incoming = [(one.addresses, one.ingress) for one in guards if one.limits_ingress]
-    outgoing = [(one.addresses, one.egress) for one in guards if one.limits_egress]
+    incoming = [(guard.addresses, guard.ingress) for guard in guards if guard.limits_ingress]
+    outgoing = [(guard.addresses, guard.egress) for guard in guards if guard.limits_egress]
     yield from _side("leaving", "saddr", "daddr", outgoing, priority=-2)
     yield from _side("arriving", "daddr", "saddr", incoming, priority=-1)
 
@@ -63,7 +63,7 @@ def _side(
             chain = f"{name}/{chains[key]}"
             yield f"add chain {TABLE} {chain}"
             for opening in (opening for number in several for opening in limits[number][1]):
-                yield from (f"add rule {TABLE} {chain} {one}" for one in _rules(opening, other))
+                yield from (f"add rule {TABLE} {chain} {rule}" for rule in _rules(opening, other))
             yield f"add rule {TABLE} {chain} drop"
         verdicts[_family(address)].append(f"{address} : goto {name}/{chains[key]}")
     yield f"add chain {TABLE} {name} {{ type filter hook forward priority {priority}; }}"
@@ -81,7 +81,7 @@ def _side(
 
 def _rules(opening: Opening, other: str) -> Iterator[str]:
     for family in FAMILIES:
-        if subnets := [one for one in opening.subnets if _family(one) == family]:
+        if subnets := [subnet for subnet in opening.subnets if _family(subnet) == family]:
             yield from _to_ports(opening, f"{family} {other} {{ {', '.join(subnets)} }}")
 
 

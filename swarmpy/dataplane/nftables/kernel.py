@@ -86,8 +86,8 @@ class Kernel:
             self._write_whole(rules)
         else:
             news = moved(before, rules)
-            had = {one.address for one in news.virtual if one in before.virtual}
-            wanted = {one.address for one in news.virtual if one in rules.virtual}
+            had = {vip.address for vip in news.virtual if vip in before.virtual}
+            wanted = {vip.address for vip in news.virtual if vip in rules.virtual}
             self._routes.stop_answering(had - wanted)
             commands = changes(before, rules, news)
             if commands:
@@ -108,7 +108,7 @@ class Kernel:
         forget_unanswered(self._netfilter, rules, self._moved)
         if not forget_strays(self._netfilter, rules, self._moved):
             self._moved = Moved()
-        new = self._routes.prepare_bridges({one.subnet for one in rules.virtual}) - self._bridges
+        new = self._routes.prepare_bridges({vip.subnet for vip in rules.virtual}) - self._bridges
         if new:
             names = ", ".join(f'"{name}"' for name in sorted(new))
             self._run(f"add element {TABLE} bridges {{ {names} }}\n")

@@ -95,14 +95,14 @@ class Netlink:
         self._socket.send(
             b"".join(
                 _HEADER.pack(
-                    _HEADER.size + len(one.body),
-                    one.kind,
-                    flags | one.flags,
+                    _HEADER.size + len(message.body),
+                    message.kind,
+                    flags | message.flags,
                     next(self._sequence),
                     0,
                 )
-                + one.body
-                for one in messages
+                + message.body
+                for message in messages
             )
         )
 

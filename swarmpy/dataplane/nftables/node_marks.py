@@ -32,16 +32,16 @@ def from_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:
     """Yield the commands that route replies back through the node that sent the request."""
     for verb, nodes in _changes(old, new):
         yield from elements(
-            verb, "from_nodes", (f"{mac_of(one)} : {mark_of(one)}" for one in nodes)
+            verb, "from_nodes", (f"{mac_of(node)} : {mark_of(node)}" for node in nodes)
         )
 
 
 def to_nodes(old: Collection[str], new: Collection[str]) -> Iterator[str]:
     """Yield the commands that tunnel traffic to these nodes with client addresses preserved."""
     for verb, nodes in _changes(old, new):
-        marks = (f"{one} : {mark_of(one) | PUBLISHED_MARK}" for one in nodes)
+        marks = (f"{node} : {mark_of(node) | PUBLISHED_MARK}" for node in nodes)
         yield from elements(verb, "to_nodes", marks)
-        yield from elements(verb, "hairpin", (f"{one} . {one}" for one in nodes))
+        yield from elements(verb, "hairpin", (f"{node} . {node}" for node in nodes))
 
 
 def _changes(old: Collection[str], new: Collection[str]) -> Iterator[tuple[str, list[str]]]:

@@ -60,9 +60,9 @@ def _steps(old: Rules, new: Rules, news: Moved) -> Iterator[str]:
 def _own(old: Collection[str], new: Collection[str]) -> Iterator[str]:
     gone, added = sorted(set(old) - set(new)), sorted(set(new) - set(old))
     yield from elements("delete", "own", gone)
-    yield from elements("delete", "hairpin", (f"{one} . {one}" for one in gone))
+    yield from elements("delete", "hairpin", (f"{address} . {address}" for address in gone))
     yield from elements("add", "own", added)
-    yield from elements("add", "hairpin", (f"{one} . {one}" for one in added))
+    yield from elements("add", "hairpin", (f"{address} . {address}" for address in added))
 
 
 def _subnets(rules: Rules) -> set[str]:
@@ -79,16 +79,16 @@ def _networks(old: set[str], new: set[str]) -> Iterator[str]:
         yield from chain(
             "networks",
             (
-                f"ip saddr {one} ip daddr {one} ip daddr {looked_up}"
-                for one in sorted(new)
+                f"ip saddr {subnet} ip daddr {subnet} ip daddr {looked_up}"
+                for subnet in sorted(new)
                 for looked_up in ("vmap @virtual", ". meta l4proto . th dport vmap @virtual_ports")
             ),
         )
 
 
 def _virtual_addresses(old: Rules, new: Rules, changed: Collection[Virtual]) -> Iterator[str]:
-    gone = [one.address for one in changed if one not in new.virtual]
-    added = [one.address for one in changed if one not in old.virtual]
+    gone = [vip.address for vip in changed if vip not in new.virtual]
+    added = [vip.address for vip in changed if vip not in old.virtual]
     if gone or added:
         yield from _networks(_subnets(old), _subnets(new))
     yield from elements("delete", "virtual_addresses", gone)

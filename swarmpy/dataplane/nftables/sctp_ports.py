@@ -36,8 +36,8 @@ class SctpPorts:
         Returns: the part of the table that this kernel supports, and (protocol, port) -> error for
         each port that is not open.
         """
-        published = [one for one in table.endpoints if one.protocol == SCTP]
-        virtual = [one.listener for one in table.ports if one.listener.protocol == SCTP]
+        published = [endpoint for endpoint in table.endpoints if endpoint.protocol == SCTP]
+        virtual = [port.listener for port in table.ports if port.listener.protocol == SCTP]
         held = set(published) - served_by_others(published, self._host)
         for listener in self._held.keys() - held:
             self._held.pop(listener).close()
@@ -45,7 +45,7 @@ class SctpPorts:
             return table, {}
         if why := self._why_unable():
             closed = {(SCTP, o.port): f"port {o.port}/sctp: {why}" for o in published + virtual}
-            ports = {one: to for one, to in table.ports.items() if one.listener.protocol != SCTP}
+            ports = {port: to for port, to in table.ports.items() if port.listener.protocol != SCTP}
             return replace(table, endpoints=without_sctp(table.endpoints), ports=ports), closed
         return table, self._open(held)
 
@@ -83,4 +83,4 @@ class SctpPorts:
 def without_sctp(
     endpoints: Mapping[Listener, tuple[Endpoint, ...]],
 ) -> Mapping[Listener, tuple[Endpoint, ...]]:
-    return without(endpoints, [one for one in endpoints if one.protocol == SCTP])
+    return without(endpoints, [endpoint for endpoint in endpoints if endpoint.protocol == SCTP])

@@ -53,16 +53,16 @@ class Spread(Generic[K, V]):
         """Yield the commands that turn `old` into `new`, which differ in the `changed` keys."""
         gone, added = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
         ways: set[str] = set()
-        for one in moved:
-            had, has = old.get(one, ()), new.get(one, ())
-            name, head = self.slots(one)
+        for key in moved:
+            had, has = old.get(key, ()), new.get(key, ())
+            name, head = self.slots(key)
             gone[name] += [f"{head} . {slot}" for slot in _unlike(had, has)]
             added[name] += [f"{head} . {n} : {self.value(has[n])}" for n in _unlike(has, had)]
             was, way = _way(had), _way(has)
             if had and was != way:
-                gone[self.name].append(self.key(one))
+                gone[self.name].append(self.key(key))
             if has and was != way:
-                added[self.name].append(f"{self.key(one)} : goto {self.name}/{way}")
+                added[self.name].append(f"{self.key(key)} : goto {self.name}/{way}")
                 ways.add(way)
         for way in sorted(ways and ways - _some_ways(old)):
             yield from chain(f"{self.name}/{way}", self.rules(_draws(way)))
@@ -112,22 +112,25 @@ def _to_targets(draws: Sequence[str]) -> Iterator[str]:
 
 VIRTUAL: Final = Spread[Virtual, str](
     "virtual",
-    key=lambda one: one.address,
-    slots=lambda one: ("tasks", one.address),
+    key=lambda vip: vip.address,
+    slots=lambda vip: ("tasks", vip.address),
     value=str,
     rules=lambda draws: (f"dnat to ip daddr . {slot} map @tasks" for slot in draws),
 )
 PUBLISHED: Final = Spread[Listener, Hop](
     "published",
-    key=lambda one: f"{one.protocol} . {one.port}",
-    slots=lambda one: (f"{one.protocol}_hops", str(one.port)),
+    key=lambda listener: f"{listener.protocol} . {listener.port}",
+    slots=lambda listener: (f"{listener.protocol}_hops", str(listener.port)),
     value=lambda hop: f"{hop.address} . {hop.port}",
     rules=_to_hops,
 )
 VIRTUAL_PORTS: Final = Spread[VirtualPort, tuple[str, int]](
     "virtual_ports",
-    key=lambda one: f"{one.address} . {PUBLISHED.key(one.listener)}",
-    slots=lambda one: (f"{one.listener.protocol}_targets", f"{one.address} . {one.listener.port}"),
+    key=lambda port: f"{port.address} . {PUBLISHED.key(port.listener)}",
+    slots=lambda port: (
+        f"{port.listener.protocol}_targets",
+        f"{port.address} . {port.listener.port}",
+    ),
     value=lambda lead: f"{lead[0]} . {lead[1]}",
     rules=_to_targets,
 )

@@ -181,7 +181,7 @@ class Ways:
         """Return the priorities of this tunnel's installed routing rules."""
         rules = self._netlink.get_rules(family=socket.AF_INET)
         held = [rule.get_attr("FRA_PRIORITY") for rule in rules]
-        return [one for one in held if one in {self._sparing, self._leading, self._beyond}]
+        return [entry for entry in held if entry in {self._sparing, self._leading, self._beyond}]
 
     def _reached(self, index: int) -> dict[str, str]:
         """Return the MAC address of each node that has a route."""
@@ -191,9 +191,9 @@ class Ways:
             if rule.get_attr("FRA_PRIORITY") == self._leading
         }
         known = {
-            str(one.get_attr("NDA_DST")): str(one.get_attr("NDA_LLADDR"))
-            for one in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
-            if one["state"] & NUD_PERMANENT
+            str(entry.get_attr("NDA_DST")): str(entry.get_attr("NDA_LLADDR"))
+            for entry in self._netlink.get_neighbours(family=socket.AF_INET, ifindex=index)
+            if entry["state"] & NUD_PERMANENT
         }
         return {node: mac for node, mac in known.items() if self._mark_of(node) in marks}
 

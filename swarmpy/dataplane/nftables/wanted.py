@@ -87,14 +87,14 @@ class RulesOf:
     ) -> Rules:
         """Return the rules for a table. `nodes` and `reachable` are as in `Rules`."""
         hops = self._hops.of(table.endpoints, table.by_client, table.proxy_protocol)
-        external = [one for one in hops if one.address]
+        external = [listener for listener in hops if listener.address]
         ports = ((VirtualPort(o.address, replace(o, address="")), ways(hops[o])) for o in external)
         return Rules(
             without(hops, external),
             table.virtual,
             table.own.union(*self._own.of(hops).values()),
             patched(table.ports, ports),
-            frozenset(one.address for one in external),
+            frozenset(listener.address for listener in external),
             table.guards,
             table.snat,
             nodes,
@@ -114,7 +114,11 @@ def _hops(
     sticky: frozenset[Listener],
     proxied: frozenset[Listener],
 ) -> tuple[Hop, ...] | None:
-    hops = [(_hop(one), one.task_id) for one in behind if one.address or ":" not in one.host]
+    hops = [
+        (_hop(endpoint), endpoint.task_id)
+        for endpoint in behind
+        if endpoint.address or ":" not in endpoint.host
+    ]
     if not hops or listener in proxied or ":" in listener.address:
         return None
     if listener in sticky:

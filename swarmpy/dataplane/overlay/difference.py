@@ -158,8 +158,8 @@ def network_of(owner: str, node_id: str) -> str:
 
 def bridges_of(there: Iterable[Installed]) -> list[str]:
     """Return the overlay bridges of all nodes on this host."""
-    bridges = [one.bridge for one in there if one.bridge is not None]
-    return sorted(one.name for one in bridges if one.owner.startswith(OWNERS))
+    bridges = [overlay.bridge for overlay in there if overlay.bridge is not None]
+    return sorted(bridge.name for bridge in bridges if bridge.owner.startswith(OWNERS))
 
 
 def as_found(
@@ -173,12 +173,12 @@ def as_found(
         for address, mac in there.neighbours.items()
         if mac in there.tunnels and ":" not in address
     }
-    addresses = sorted(there.bridge.addresses, key=lambda one: ":" in one)
-    ipv6 = next((one for one in addresses if ":" in one), "")
+    addresses = sorted(there.bridge.addresses, key=lambda cidr: ":" in cidr)
+    ipv6 = next((address for address in addresses if ":" in address), "")
     return OverlayNetwork(
         network_id=network_id,
         vxlan_id=vxlan_id,
-        gateway=next((one for one in addresses if ":" not in one), ""),
+        gateway=next((address for address in addresses if ":" not in address), ""),
         ipv6_subnet=str(IPv6Interface(ipv6).network) if ipv6 else "",
         is_internal=there.bridge.is_internal,
         mtu_bytes=there.bridge.mtu_bytes,
@@ -192,7 +192,7 @@ def leftovers(
     there: Mapping[int, Installed], wanted: Iterable[Wanted], node_id: str
 ) -> Iterator[RemoveLink]:
     """Yield the steps that remove this node's interfaces for networks that it no longer needs."""
-    kept = {one.vxlan_id: owner_of(node_id, one.network_id) for one in wanted}
+    kept = {overlay.vxlan_id: owner_of(node_id, overlay.network_id) for overlay in wanted}
     for vxlan_id, installed in there.items():
         for link in (installed.vxlan, installed.bridge):
             if (
@@ -234,8 +234,8 @@ def moves(before: Mapping[str, str], wanted: Wanted) -> Iterator[Action]:
         if address in wanted.peers:
             yield AddPeer(wanted.vxlan_id, address, wanted.peers[address], ipv6)
         else:
-            for one in filter(None, (address, ipv6)):
-                yield RemovePeer(wanted.vxlan_id, one, mac_of(address))
+            for ip in filter(None, (address, ipv6)):
+                yield RemovePeer(wanted.vxlan_id, ip, mac_of(address))
 
 
 def _bridge_steps(installed: Installed, wanted: Wanted, node_id: str) -> Iterator[Action]:

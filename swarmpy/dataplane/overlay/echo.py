@@ -26,7 +26,7 @@ def echo(addresses: Mapping[str, int], mtu_bytes: int) -> dict[str, float]:
     Raises:
         OSError: permission is denied.
     """
-    is_ipv6 = any(":" in one for one in addresses)
+    is_ipv6 = any(":" in address for address in addresses)
     family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
     protocol = socket.IPPROTO_ICMPV6 if is_ipv6 else socket.IPPROTO_ICMP
     number = int.from_bytes(os.urandom(2))

@@ -66,7 +66,7 @@ def additions(peer: AddPeer, bridge: int, vxlan: int) -> Iterator[Message]:
     for body in (
         _forwarding(vxlan, NUD_PERMANENT | NUD_NOARP, NTF_SELF) + _to(peer.node),
         _forwarding(vxlan, NUD_NOARP, NTF_MASTER),
-        *(_neighbour(bridge, one) for one in (peer.address, peer.ipv6) if one),
+        *(_neighbour(bridge, ip) for ip in (peer.address, peer.ipv6) if ip),
     ):
         yield Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, body + mac)
 

@@ -55,7 +55,7 @@ def isolation(family: str, bridges: Collection[str]) -> str:
 
 
 def _rules(family: str, bridges: Collection[str]) -> Iterator[str]:
-    ours, within = _set(bridges), _set(f"{one} . {one}" for one in bridges)
+    ours, within = _set(bridges), _set(f"{bridge} . {bridge}" for bridge in bridges)
     yield f"iifname . oifname {within} accept"
     yield from EXCEPTIONS[family]
     yield f"iifname {ours} oifname {ours} drop"
@@ -97,7 +97,9 @@ class Isolation:
     def _open(self) -> Mapping[str, KeptTable]:
         with inside(self._netns):
             nft = Libnftables()
-        return {one: KeptTable(table_of(one), self._netfilter, nft.run) for one in EXCEPTIONS}
+        return {
+            family: KeptTable(table_of(family), self._netfilter, nft.run) for family in EXCEPTIONS
+        }
 
     def _netfilter(self) -> contextlib.closing[Netlink]:
         with inside(self._netns):

@@ -83,21 +83,23 @@ class Kernel:
     def hidden_by(self, gateway: str) -> str:
         """Return the first host address that lies in this gateway's subnet, or "" if none."""
         subnet = IPv4Interface(gateway).network
-        held = (one.get_attr("IFA_LOCAL") for one in self._route.get_addr(family=socket.AF_INET))
-        own = (one for one in held if one != gateway.partition("/")[0])
-        return next((one for one in own if IPv4Address(one) in subnet), "")
+        held = (
+            entry.get_attr("IFA_LOCAL") for entry in self._route.get_addr(family=socket.AF_INET)
+        )
+        own = (entry for entry in held if entry != gateway.partition("/")[0])
+        return next((port for port in own if IPv4Address(port) in subnet), "")
 
     def installed(self) -> dict[int, Installed]:
         """Return the state of the interfaces with overlay names, by VXLAN id."""
         messages = list(self._route.get_links())
-        names = {one["index"]: str(one.get_attr("IFLA_IFNAME")) for one in messages}
+        names = {message["index"]: str(message.get_attr("IFLA_IFNAME")) for message in messages}
         links: dict[int, dict[str, tuple[int, Link]]] = {}
-        for one in messages:
-            name = names[one["index"]]
+        for message in messages:
+            name = names[message["index"]]
             number = name[3:]
             if name[:3] in {"swb", "swx"} and number.isdigit():
                 of_id = links.setdefault(int(number), {})
-                of_id[name[:3]] = one["index"], self._link(one, names)
+                of_id[name[:3]] = message["index"], self._link(message, names)
         found = {index: Entries({}, set(), {}) for of in links.values() for index, _ in of.values()}
         if found:
             entries.read(self._quick, found)
@@ -133,9 +135,9 @@ class Kernel:
 
     def _addresses(self, index: int) -> Iterator[str]:
         for family in FAMILIES:
-            for one in self._route.get_addr(family=family, index=index):
-                if one["scope"] != rt_scope["link"]:
-                    yield f"{one.get_attr('IFA_ADDRESS')}/{one['prefixlen']}"
+            for entry in self._route.get_addr(family=family, index=index):
+                if entry["scope"] != rt_scope["link"]:
+                    yield f"{entry.get_attr('IFA_ADDRESS')}/{entry['prefixlen']}"
 
     # Changing
 

@@ -44,15 +44,15 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
         return []
     try:
         with inside(netns), IPRoute() as netlink:
-            names = {one["index"]: one.get_attr("IFLA_IFNAME") for one in netlink.get_links()}
+            names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in netlink.get_links()}
             addresses = [
-                (names.get(one["index"], ""), f"{_own(one)}/{one['prefixlen']}")
-                for one in netlink.get_addr()
+                (names.get(entry["index"], ""), f"{_own(entry)}/{entry['prefixlen']}")
+                for entry in netlink.get_addr()
             ]
             routes = [
-                (names.get(one.get_attr("RTA_OIF"), ""), f"{to}/{one['dst_len']}")
-                for one in netlink.get_routes(table=TABLE_MAIN)
-                if one["type"] == UNICAST and (to := one.get_attr("RTA_DST"))
+                (names.get(route.get_attr("RTA_OIF"), ""), f"{to}/{route['dst_len']}")
+                for route in netlink.get_routes(table=TABLE_MAIN)
+                if route["type"] == UNICAST and (to := route.get_attr("RTA_DST"))
             ]
     except (NetlinkError, OSError) as error:
         log.warning("subnets_not_read", error=str(error))
@@ -66,7 +66,7 @@ def read_interface_networks() -> list[IPv4Network | IPv6Network]:
         return []
     try:
         with IPRoute() as netlink:
-            cidrs = [f"{_own(one)}/{one['prefixlen']}" for one in netlink.get_addr()]
+            cidrs = [f"{_own(entry)}/{entry['prefixlen']}" for entry in netlink.get_addr()]
     except (NetlinkError, OSError) as error:
         log.warning("subnets_not_read", error=str(error))
         return []
@@ -89,12 +89,12 @@ def subnets_of(
     ways = [(ip_network(address.partition("/")[0]), name) for name, address in addresses]
     ways += [(ip_network(to), name) for name, to in routes]
     found: list[tuple[int, NodeSubnet]] = []
-    for subnet, name in sorted(ways, key=lambda one: (get_mixed_type_key(one[0]), one[1])):
+    for subnet, name in sorted(ways, key=lambda pair: (get_mixed_type_key(pair[0]), pair[1])):
         is_known = bool(found) and overlap(found[-1][1].subnet, str(subnet))
         if name not in ours and _counts(subnet) and not is_known:
             found.append((subnet.prefixlen, NodeSubnet(subnet=str(subnet), interface=name)))
     found.sort(key=itemgetter(0))
-    return [one for _, one in found[:SUBNETS_MAX]]
+    return [entry for _, entry in found[:SUBNETS_MAX]]
 
 
 def _is_ours(interface: str, address: str) -> bool:

@@ -60,16 +60,20 @@ def elements_of(ports: TaskPorts, address: str) -> Elements:
     unroutable = {peer.host for peer in ports.peers.difference(peers)}
     direct = {host for host in ports.direct | unroutable if _is_ipv4(host)}
     ready = {peer.host for peer in peers if peer.is_ready}
-    private = [one for one in ports.local if one.is_private]
+    private = [port for port in ports.local if port.is_private]
     remote: dict[bool, list[str]] = {False: [], True: []}
     for (host, protocol, port), must_encrypt in ports.remote.items():
         if host in ready:
             remote[must_encrypt].append(f"{host} . {protocol} . {port}")
     found = {
-        "private": [f"{one.protocol} . {one.port}" for one in private],
-        "encrypted_only": [f"{one.protocol} . {one.port}" for one in private if one.is_encrypted],
+        "private": [f"{port.protocol} . {port.port}" for port in private],
+        "encrypted_only": [
+            f"{port.protocol} . {port.port}" for port in private if port.is_encrypted
+        ],
         "containers": [
-            f"{held} . {one.protocol} . {one.target}" for one in private for held in one.addresses
+            f"{held} . {port.protocol} . {port.target}"
+            for port in private
+            for held in port.addresses
         ],
         "direct": direct,
         "direct_macs": map(mac_of, direct),

@@ -59,7 +59,9 @@ class TaskPortTunnels:
 
     def route(self, ports: TaskPorts) -> None:
         """Create both devices, and routes to all peers. The WireGuard namespace must exist."""
-        peers = {one.host: one.data_address for one in rules.routable_peers(ports, self._address)}
+        peers = {
+            peer.host: peer.data_address for peer in rules.routable_peers(ports, self._address)
+        }
         with inside(self._netns):
             for device in (PLAIN, ENCRYPTED):
                 with closing(self._ways(device)) as ways:

@@ -212,9 +212,18 @@ class Tunnel:
                 info = link.get_attr("IFLA_LINKINFO")
                 kind = info.get_attr("IFLA_INFO_KIND") if info else None
                 addresses = route.get_addr(index=link["index"])
-                is_ours = any(one.get_attr("IFA_ADDRESS") == self._address for one in addresses)
+                is_ours = any(
+                    address.get_attr("IFA_ADDRESS") == self._address for address in addresses
+                )
                 is_whole = link["flags"] & 1 and is_ours
-                return next((one for one in self._carriers if is_whole and one.kind == kind), None)
+                return next(
+                    (
+                        candidate
+                        for candidate in self._carriers
+                        if is_whole and candidate.kind == kind
+                    ),
+                    None,
+                )
         return None
 
     def _key_found(self) -> bytes:

@@ -109,9 +109,9 @@ class VxlanOverlay:
             log.warning("overlays_not_read", error=str(error))
             return ()
         return [
-            as_found(vxlan_id, network_of(one.bridge.owner, self._node_id), one, keys)
-            for vxlan_id, one in there.items()
-            if one.bridge is not None and network_of(one.bridge.owner, self._node_id)
+            as_found(vxlan_id, network_of(overlay.bridge.owner, self._node_id), overlay, keys)
+            for vxlan_id, overlay in there.items()
+            if overlay.bridge is not None and network_of(overlay.bridge.owner, self._node_id)
         ]
 
     async def install(
@@ -121,8 +121,8 @@ class VxlanOverlay:
             return await asyncio.to_thread(self._install, networks, keep_others=keep_others)
         except (NetlinkError, OSError) as error:
             return {
-                one.network_id: f"the kernel rejected the configuration: {error}"
-                for one in networks
+                network.network_id: f"the kernel rejected the configuration: {error}"
+                for network in networks
             }
 
     async def try_tunnel(self) -> Mapping[str, float | None]:
@@ -212,21 +212,22 @@ class VxlanOverlay:
         with self._turn, self._kernel() as kernel:
             way = kernel.mtu_of(self._local)
             if way is None:
-                return {one.network_id: self._no_address() for one in networks}
+                return {network.network_id: self._no_address() for network in networks}
             is_due = self._clock.monotonic() - self._seen_at >= LOOK_AGAIN_S
             if is_due:
                 self._look_at(kernel)
-            wanted = [self._wanted(one, way) for one in networks]
+            wanted = [self._wanted(network, way) for network in networks]
             if not keep_others:
                 self._remove_others(kernel, wanted)
             if self._port_tunnels is None and self._keeps_others and not keep_others:
                 self._remove_unclaimed_port_tunnels()
-            self._encrypted = [one for one in networks if one.is_encrypted]
+            self._encrypted = [network for network in networks if network.is_encrypted]
             self._keeps_others = keep_others
             fault = self._bring_tunnel(kernel, way)
             made = {
-                one.network_id: (one.is_encrypted and fault) or self._install_one(kernel, one, way)
-                for one in wanted
+                overlay.network_id: (overlay.is_encrypted and fault)
+                or self._install_one(kernel, overlay, way)
+                for overlay in wanted
             }
             # No container joins a new bridge before this method returns.
             self._isolation.keep(bridges_of(self._seen.values()), look=is_due)
@@ -241,8 +242,10 @@ class VxlanOverlay:
             if self.tunnel.is_there and not keep_others:
                 self.tunnel.remove()
             return ""
-        keys = {node: key for one in encrypted for node, key in one.keys.items()}
-        preshared = {key: secret for one in encrypted for key, secret in one.preshared.items()}
+        keys = {node: key for network in encrypted for node, key in network.keys.items()}
+        preshared = {
+            key: secret for network in encrypted for key, secret in network.preshared.items()
+        }
         if ports.has_tunnels:
             keys |= {peer.data_address: peer.key for peer in ports.peers}
             preshared |= ports.preshared
@@ -262,9 +265,9 @@ class VxlanOverlay:
         if self._port_tunnels is not None:
             self._port_tunnels.remove_devices(ENCRYPTED)
         self._seen = kernel.installed()
-        for one in self._seen.values():
-            if one.vxlan is not None and one.vxlan.vxlan[-1]:
-                kernel.do(RemoveLink(one.vxlan.name))
+        for overlay in self._seen.values():
+            if overlay.vxlan is not None and overlay.vxlan.vxlan[-1]:
+                kernel.do(RemoveLink(overlay.vxlan.name))
         self._look_at(kernel)
 
     def _wanted(self, network: OverlayNetwork, way_bytes: int) -> Wanted:

@@ -221,7 +221,7 @@ CARRIERS: Final[tuple[Carrier, ...]] = (KernelWireGuard(), WireGuardProgram())
 
 def best_of(carriers: tuple[Carrier, ...], netns: str | None = None) -> Carrier | None:
     """Return the first backend that this host supports."""
-    return next((one for one in carriers if one.is_here(netns)), None)
+    return next((candidate for candidate in carriers if candidate.is_here(netns)), None)
 
 
 def _socket_path(interface: str) -> Path:

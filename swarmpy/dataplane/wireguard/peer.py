@@ -75,20 +75,20 @@ class Peer:
     def send(self, packet: bytes, now: float) -> None:
         """Encrypt a packet, or queue it until there is a session."""
         session = self._current
-        if session is None or now - session.born >= REJECT_AFTER_S:
+        if session is None or now - session.created_at >= REJECT_AFTER_S:
             self._waiting.append(packet)
             self.ask(now)
             return
         self._put(session, packet)
         if self._unanswered_since is None:
             self._unanswered_since = now
-        if session.is_ours and now - session.born >= REKEY_AFTER_S:
+        if session.is_initiator and now - session.created_at >= REKEY_AFTER_S:
             self.ask(now)
 
     def receive(self, number: int, datagram: bytes | memoryview, now: float) -> bytes | None:
         """Return the decrypted packet, or None for a keepalive or an invalid datagram."""
         session = self._session(number)
-        if session is None or now - session.born >= REJECT_AFTER_S:
+        if session is None or now - session.created_at >= REJECT_AFTER_S:
             return None
         packet = session.open(datagram)
         if packet is None:
@@ -128,7 +128,7 @@ class Peer:
         self._last_timestamp, self._was_asked_at = asked.timestamp, now
         message, keys = respond(asked, self._number(), X25519PrivateKey.generate(), self.preshared)
         self._forget(self._next)
-        self._next = Session(keys, now, is_ours=False)
+        self._next = Session(keys, now, is_initiator=False)
         self.outbox.append(message)
         return True
 
@@ -141,7 +141,7 @@ class Peer:
             return False
         self._asking = None
         self._unanswered_since = None
-        session = Session(keys, now, is_ours=True)
+        session = Session(keys, now, is_initiator=True)
         is_idle = not self._waiting
         self._use(session)
         if is_idle:
@@ -162,7 +162,7 @@ class Peer:
         if self._owes_since is not None and now - self._owes_since >= KEEPALIVE_S and self._current:
             self._put(self._current, b"")
         for session in (self._current, self._previous, self._next):
-            if session is not None and now - session.born >= REJECT_AFTER_S:
+            if session is not None and now - session.created_at >= REJECT_AFTER_S:
                 self._forget(session)
 
     def close(self) -> None:
@@ -184,14 +184,14 @@ class Peer:
 
     def _session(self, number: int) -> Session | None:
         for session in (self._current, self._previous, self._next):
-            if session is not None and session.number == number:
+            if session is not None and session.index == number:
                 return session
         return None
 
     def _forget(self, session: Session | None) -> None:
         if session is None:
             return
-        self._sessions.pop(session.number, None)
+        self._sessions.pop(session.index, None)
         if session is self._current:
             self._current = None
         elif session is self._previous:

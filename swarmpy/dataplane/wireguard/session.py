@@ -25,30 +25,39 @@ OVERHEAD_BYTES: Final = HEAD.size + 16
 class Session:
     """The keys from one handshake, valid until they expire."""
 
-    __slots__ = ("_opener", "_sealer", "_sent", "_theirs", "_window", "born", "is_ours", "number")
+    __slots__ = (
+        "_opener",
+        "_remote_index",
+        "_sealer",
+        "_sent",
+        "_window",
+        "created_at",
+        "index",
+        "is_initiator",
+    )
 
-    def __init__(self, keys: Keys, born: float, *, is_ours: bool) -> None:
+    def __init__(self, keys: Keys, created_at: float, *, is_initiator: bool) -> None:
         """`is_initiator`: this node initiated the handshake, and will initiate the next."""
-        self.number = keys.ours
-        self.born = born
-        self.is_ours = is_ours
-        self._theirs = keys.theirs
+        self.index = keys.ours
+        self.created_at = created_at
+        self.is_initiator = is_initiator
+        self._remote_index = keys.theirs
         self._sealer, self._opener = ChaCha20Poly1305(keys.send), ChaCha20Poly1305(keys.receive)
         self._sent = 0
         self._window = ReplayWindow()
 
     def seal(self, packet: bytes) -> bytes:
         """Return the transport message for a packet."""
-        number = self._sent
-        self._sent = number + 1
-        sealed = self._sealer.encrypt(NONCE.pack(number), packet, None)
-        return HEAD.pack(TRANSPORT, self._theirs, number) + sealed
+        counter = self._sent
+        self._sent = counter + 1
+        sealed = self._sealer.encrypt(NONCE.pack(counter), packet, None)
+        return HEAD.pack(TRANSPORT, self._remote_index, counter) + sealed
 
     def open(self, datagram: bytes | memoryview) -> bytes | None:
         """Return the decrypted packet, or None if it was tampered with or replayed."""
-        _, _, number = HEAD.unpack_from(datagram)
+        _, _, counter = HEAD.unpack_from(datagram)
         try:
-            packet = self._opener.decrypt(NONCE.pack(number), datagram[HEAD.size :], None)
+            packet = self._opener.decrypt(NONCE.pack(counter), datagram[HEAD.size :], None)
         except InvalidTag:
             return None
-        return packet if self._window.admit(number) else None
+        return packet if self._window.admit(counter) else None

@@ -68,8 +68,8 @@ class Wire:
                 return
             if len(datagrams) == 1:
                 raise
-            for one in datagrams:  # the kernel or the route does not support GSO
-                self._send_together([one], size, endpoint)
+            for datagram in datagrams:  # the kernel or the route does not support GSO
+                self._send_together([datagram], size, endpoint)
 
     def receive(self) -> Iterator[tuple[memoryview, Endpoint]]:
         """Yield the datagrams from one read, if any. They are valid only until the next read."""

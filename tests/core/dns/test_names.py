@@ -38,7 +38,7 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
 
 
 @pytest.mark.parametrize(
-    ("asker", "name", "expected"),
+    ("scope", "name", "expected"),
     [
         pytest.param(SHOP, "web", a("10.1.0.200"), id="service in the same stack"),
         pytest.param(BLOG, "web", a("10.1.0.202"), id="the same name in another stack"),
@@ -87,8 +87,8 @@ DB_TASKS = a("10.1.0.21", "10.1.0.22")
         pytest.param(SHOP, "a." * 200, NO_SUCH_NAME, id="too long"),
     ],
 )  # fmt: skip
-def test_name_resolution(asker: Asker, name: str, expected: Answer | None) -> None:
-    assert answer(BOOK, asker, name, "A") == expected
+def test_name_resolution(scope: Asker, name: str, expected: Answer | None) -> None:
+    assert answer(BOOK, scope, name, "A") == expected
 
 
 @pytest.mark.parametrize("kind", ["AAAA", "MX", "TXT", "PTR", "SRV"])
@@ -150,7 +150,7 @@ def test_srv_answers_include_the_target_addresses() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asker", "address", "expected"),
+    ("scope", "address", "expected"),
     [
         (SHOP, "10.1.0.200", "web.shop.svc.cluster.local"),
         (SHOP, "10.1.0.12", "10-1-0-12.web.shop.svc.cluster.local"),
@@ -159,13 +159,13 @@ def test_srv_answers_include_the_target_addresses() -> None:
     ],
     ids=["a service", "a task", "a task with a name", "stackless"],
 )
-def test_ptr_records(asker: Asker, address: str, expected: str) -> None:
-    said = answer(BOOK, asker, reverse_name(address), "PTR")
+def test_ptr_records(scope: Asker, address: str, expected: str) -> None:
+    said = answer(BOOK, scope, reverse_name(address), "PTR")
     assert said == Answer((PointerRecord(expected),))
 
 
 @pytest.mark.parametrize(
-    ("asker", "name", "expected"),
+    ("scope", "name", "expected"),
     [
         pytest.param(SHOP, "99.0.1.10.in-addr.arpa", NO_SUCH_NAME, id="unassigned, own network"),
         pytest.param(SHOP, "61.0.3.10.in-addr.arpa", NOT_OURS, id="on another network"),
@@ -175,8 +175,8 @@ def test_ptr_records(asker: Asker, address: str, expected: str) -> None:
         pytest.param(SHOP, "b.a.ip6.arpa", NOT_OURS, id="half an IPv6 address"),
     ],
 )
-def test_reverse_names_without_a_record(asker: Asker, name: str, expected: Answer | None) -> None:
-    assert answer(BOOK, asker, name, "PTR") == expected
+def test_reverse_names_without_a_record(scope: Asker, name: str, expected: Answer | None) -> None:
+    assert answer(BOOK, scope, name, "PTR") == expected
 
 
 @given(st.ip_addresses())
@@ -251,31 +251,31 @@ def _addresses(said: Answer | None) -> list[str]:
 
 @given(swarms(), ASKERS, ASKED)
 def test_answers_contain_only_addresses_on_the_clients_networks(
-    services: list[ServiceEndpoints], asker: Asker, name: str
+    services: list[ServiceEndpoints], scope: Asker, name: str
 ) -> None:
-    for address in _addresses(answer(Book(services), asker, name, "A")):
-        assert any(address.startswith(NETS[key]) for key in asker.networks)
+    for address in _addresses(answer(Book(services), scope, name, "A")):
+        assert any(address.startswith(NETS[key]) for key in scope.networks)
 
 
 @given(swarms(), ASKERS, ASKED)
 def test_names_are_case_insensitive(
-    services: list[ServiceEndpoints], asker: Asker, name: str
+    services: list[ServiceEndpoints], scope: Asker, name: str
 ) -> None:
     book = Book(services)
-    assert answer(book, asker, name.upper(), "A") == answer(book, asker, name, "A")
+    assert answer(book, scope, name.upper(), "A") == answer(book, scope, name, "A")
 
 
 @given(swarms(), ASKERS, ASKED)
 def test_ptr_names_resolve_back_to_their_address(
-    services: list[ServiceEndpoints], asker: Asker, name: str
+    services: list[ServiceEndpoints], scope: Asker, name: str
 ) -> None:
     book = Book(services)
-    for address in _addresses(answer(book, asker, name, "A")):
-        called = answer(book, asker, reverse_name(address), "PTR")
+    for address in _addresses(answer(book, scope, name, "A")):
+        called = answer(book, scope, reverse_name(address), "PTR")
         assert called is not None
         [pointer] = called.records
         assert isinstance(pointer, PointerRecord)
-        assert address in _addresses(answer(book, asker, pointer.name, "A"))
+        assert address in _addresses(answer(book, scope, pointer.name, "A"))
 
 
 def test_a_load_balancer_takes_precedence_over_a_service_with_the_same_name() -> None:
@@ -295,11 +295,13 @@ def test_srv_uses_the_load_balancer_port_with_a_vip_and_the_target_port_without(
     balancer.networks[0].virtual_address = own
     found = answer(Book([balancer]), SHOP, "_http._tcp.web", "SRV")
     assert found is not None
-    assert [one.port for one in found.records if isinstance(one, ServiceRecord)] == [expected]
+    assert [record.port for record in found.records if isinstance(record, ServiceRecord)] == [
+        expected
+    ]
 
 
 @pytest.mark.parametrize(
-    ("stands_for", "expected"),
+    ("target", "expected"),
     [
         ("db.example.com", Answer(instead="db.example.com")),
         ("web.shop.svc.cluster.local.", a("10.1.0.200")),
@@ -307,8 +309,8 @@ def test_srv_uses_the_load_balancer_port_with_a_vip_and_the_target_port_without(
     ],
     ids=["external", "in-cluster", "itself"],
 )
-def test_external_names_are_aliases(stands_for: str, expected: Answer) -> None:
+def test_external_names_are_aliases(target: str, expected: Answer) -> None:
     alias = service("shop_alias", "shop", {"front": 0})
     alias.balancer.SetInParent()
-    alias.external_name = stands_for
+    alias.external_name = target
     assert answer(Book([*SERVICES, alias]), SHOP, "alias", "A") == expected

@@ -138,7 +138,10 @@ def test_a_published_port_maps_to_the_node_ports_of_tasks() -> None:
     row = balancer(published, app="web")
     told = balancer_endpoints(row, [task(1), task(2, http=9090)], NODES, lambda _: None)
     [endpoints] = routing_table([told]).endpoints.values()
-    assert [(one.task_id, one.port) for one in endpoints] == [("t1", 30001), ("t2", 30002)]
+    assert [(endpoint.task_id, endpoint.port) for endpoint in endpoints] == [
+        ("t1", 30001),
+        ("t2", 30002),
+    ]
 
 
 def test_endpoints_are_repeated_by_weight() -> None:
@@ -151,7 +154,7 @@ def test_endpoints_are_repeated_by_weight() -> None:
     [
         (endpoints),
     ] = table.endpoints.values()
-    assert sorted(one.task_id for one in endpoints) == ["t1", "t1", "t1", "t2"]
+    assert sorted(endpoint.task_id for endpoint in endpoints) == ["t1", "t1", "t1", "t2"]
     [leads] = table.ports.values()
     assert leads == (*[("10.5.0.1", 8080)] * 3, ("10.5.0.2", 8080))
     del row.spec.ports[:]
@@ -168,7 +171,7 @@ def test_local_only_uses_only_the_nodes_own_tasks() -> None:
     told = balancer_endpoints(row, [task(1), task(2)], NODES, lambda _: None)
     table = routing_table([told], HERE)
     [(listener, endpoints)] = table.endpoints.items()
-    assert [one.task_id for one in endpoints] == ["t2"]
+    assert [endpoint.task_id for endpoint in endpoints] == ["t2"]
     assert table.by_client == {listener}
 
 

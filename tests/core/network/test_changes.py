@@ -46,7 +46,7 @@ def endpoint(task: int, is_ready: bool) -> GossipEndpoint:
 def after(told: dict[str, ServiceEndpoints], news: Any) -> dict[str, ServiceEndpoints]:
     """Return the managers' endpoints after an update, or after a removal given as an id."""
     if isinstance(news, str):
-        return {key: one for key, one in told.items() if key != news}
+        return {key: service for key, service in told.items() if key != news}
     return {**told, news.id: news}
 
 
@@ -65,7 +65,7 @@ def test_each_changed_key_is_found_once(old: dict[str, Any], new: dict[str, Any]
 def test_derived_mappings_follow_their_source_and_keep_earlier_results(steps: list[Any]) -> None:
     derived = Derived[str, list[bool], list[bool]](lambda _key, one, times: one * times or None)
     assert [derived.of(source, times) for source, times in steps] == [
-        {key: one * times for key, one in source.items() if one} for source, times in steps
+        {key: value * times for key, value in source.items() if value} for source, times in steps
     ]
 
 
@@ -87,14 +87,16 @@ def test_incremental_gossip_corrections_match_a_full_recomputation(steps: list[A
     for news in steps:
         if isinstance(news, tuple):
             heard, away = news
-            corrections.hear({("net", one.task_id): one for one in heard}, {}, away)
-            ready = {one.task_id: [one] for one in heard if one.health == GOSSIP_HEALTH_HEALTHY}
+            corrections.hear({("net", entry.task_id): entry for entry in heard}, {}, away)
+            ready = {
+                entry.task_id: [entry] for entry in heard if entry.health == GOSSIP_HEALTH_HEALTHY
+            }
         else:
             told = after(told, news)
         tasks = set[str]().union(*map(tasks_of, told.values()))
         ever, listed = ready.keys() | (ever & tasks), tasks | (listed & ready.keys())
         anew = corrected(told.values(), Heard(ready, {}, away, ever, listed))
-        assert corrections.of(told) == {one.id: one for one in anew}
+        assert corrections.of(told) == {service.id: service for service in anew}
 
 
 def test_entries_of_an_unchanged_service_are_reused() -> None:

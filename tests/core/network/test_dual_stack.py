@@ -49,14 +49,16 @@ def test_a_network_without_a_requested_subnet_gets_a_unique_local_one() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "expected"),
+    ("requested", "expected"),
     [
         ("fd00:1::/48", ("fd00:1::/48", "fd00:1::/64")),
         ("fd00:2::/64", None),
     ],
 )
-def test_no_two_networks_share_ipv6_addresses(asked: str, expected: tuple[str, str] | None) -> None:
-    assert overlap_of(NetworkSpec(name="other", ipv6_subnet=asked), BOTH) == expected
+def test_no_two_networks_share_ipv6_addresses(
+    requested: str, expected: tuple[str, str] | None
+) -> None:
+    assert overlap_of(NetworkSpec(name="other", ipv6_subnet=requested), BOTH) == expected
 
 
 def test_aaaa_records_exist_on_dual_stack_networks() -> None:

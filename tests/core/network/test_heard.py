@@ -47,8 +47,8 @@ def endpoint(task: str, node: str, *, service: str = "s", target: int = 80) -> G
 
 def heard(*endpoints: GossipEndpoint, **more: set[str]) -> Heard:
     known: dict[str, list[GossipEndpoint]] = {}
-    for one in endpoints:
-        known.setdefault(one.task_id, []).append(one)
+    for entry in endpoints:
+        known.setdefault(entry.task_id, []).append(entry)
     ever = more.pop("ever", set()) | known.keys()
     return Heard(endpoints=known, hosts=HOSTS, ever=ever, **more)
 
@@ -168,7 +168,7 @@ def test_a_member_unknown_to_managers_has_all_its_addresses() -> None:
     )
     told = ServiceEndpoints(id="s", members=[A])
     [said] = corrected([told], heard(on_back("c", "n3", "10.5.0.3/24"), front))
-    assert [(one.network_id, one.address) for one in said.members[1].addresses] == [
+    assert [(address.network_id, address.address) for address in said.members[1].addresses] == [
         ("back", "10.5.0.3/24"),
         ("front", "10.6.0.3/24"),
     ]

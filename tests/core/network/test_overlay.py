@@ -59,7 +59,7 @@ def test_the_mac_address_is_derived_from_the_ip_address() -> None:
 
 
 @pytest.mark.parametrize(
-    ("row", "made"),
+    ("row", "has_overlay"),
     [
         (allocated(), True),
         (allocated(driver=""), True),
@@ -69,15 +69,15 @@ def test_the_mac_address_is_derived_from_the_ip_address() -> None:
     ],
     ids=["overlay", "default", "bridge", "no-number", "no-subnet"],
 )
-def test_the_desired_overlay_of_a_network(row: Network, made: bool) -> None:
+def test_the_desired_overlay_of_a_network(row: Network, has_overlay: bool) -> None:
     peers, keys = {"10.128.0.9": "192.0.2.9"}, {"192.0.2.9": b"nine", "192.0.2.8": b"eight"}
     wanted = OverlayNetwork(
         NET, 4097, "10.128.0.254/24", 0, peers, is_encrypted=True, keys={"192.0.2.9": b"nine"}
     )
-    assert overlay_of(row, peers, keys, {}) == (wanted if made else None)
+    assert overlay_of(row, peers, keys, {}) == (wanted if has_overlay else None)
     row.spec.encrypted = False
     unencrypted = replace(wanted, is_encrypted=False, keys={})
-    assert overlay_of(row, peers, keys, {}) == (unencrypted if made else None)
+    assert overlay_of(row, peers, keys, {}) == (unencrypted if has_overlay else None)
 
 
 def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:
@@ -89,20 +89,25 @@ def test_peers_are_the_tasks_of_other_nodes_on_this_network() -> None:
         at("nonsense", "n2"),
         at("10.128.0.5", "", node="192.0.2.5"),
     ]
-    peers = [peer_of(one.address, one, IPv4Network("10.128.0.0/24"), "me") for one in endpoints]
+    peers = [
+        peer_of(endpoint.address, endpoint, IPv4Network("10.128.0.0/24"), "me")
+        for endpoint in endpoints
+    ]
     assert peers == ["192.0.2.2", None, None, None, None, "192.0.2.5"]
 
 
 def after(*pictures: Sequence[GossipEndpoint], dead: Sequence[str] = ()) -> Whereabouts:
     known = Whereabouts()
     for heard in pictures:
-        known.find(one for one in heard if not one.owner_id)
-        known.hear({(one.network_id, one.task_id): one for one in heard if one.owner_id}, dead)
+        known.find(entry for entry in heard if not entry.owner_id)
+        known.hear(
+            {(entry.network_id, entry.task_id): entry for entry in heard if entry.owner_id}, dead
+        )
     return known
 
 
 def believed(known: Whereabouts) -> list[GossipEndpoint]:
-    return [one for there in known.networks.values() for one in there.values()]
+    return [overlay for there in known.networks.values() for overlay in there.values()]
 
 
 KNOWN = at("10.128.0.1", "n2")
@@ -169,7 +174,7 @@ def test_addresses_are_announced_from_assignment_until_exit(
     row.name = "db-0"
     row.addresses.add(network_id=NET, address="10.128.0.1/24")
     told = addresses_told(row, "192.0.2.1")
-    assert [(one.network_id, one.address, one.vxlan_address, one.health) for one in told] == (
-        [] if health is None else [(NET, "10.128.0.1", "192.0.2.1", health)]
-    )
-    assert {one.name for one in told} <= {"db-0"}
+    assert [
+        (entry.network_id, entry.address, entry.vxlan_address, entry.health) for entry in told
+    ] == ([] if health is None else [(NET, "10.128.0.1", "192.0.2.1", health)])
+    assert {entry.name for entry in told} <= {"db-0"}

@@ -109,8 +109,8 @@ def test_a_policy_applies_to_tasks_of_its_own_stack() -> None:
 
 def test_services_selected_by_an_ingress_policy_are_restricted() -> None:
     services = [Service(id=app, stack_id="s") for app in ("web", "db")]
-    for one in services:
-        one.spec.task.labels["app"] = one.id
+    for service in services:
+        service.spec.task.labels["app"] = service.id
     spec = NetworkPolicySpec(tasks=selector(app="web"), limits_ingress=True)
     assert [*limited([NetworkPolicy(stack_id="s", spec=spec)], services)] == ["web"]
     assert not [*limited([NetworkPolicy(stack_id="b", spec=spec)], services)]

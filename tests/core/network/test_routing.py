@@ -82,7 +82,9 @@ def test_backends_include_the_tasks_own_address() -> None:
     t.status.ports.append(PortBinding(target=80, host_port=4000, address="172.17.0.2"))
     row = service("web", mesh(8080), holds=[mesh(8080)])
     (frontend,) = service_endpoints(row, [t], {"n1": node("n1")}).frontends
-    assert [(one.port, one.address) for one in frontend.backends] == [(4000, "172.17.0.2")]
+    assert [(backend.port, backend.address) for backend in frontend.backends] == [
+        (4000, "172.17.0.2")
+    ]
 
 
 def test_without_overlay_support_a_vip_has_only_local_tasks() -> None:
@@ -97,5 +99,5 @@ def test_a_routed_port_has_backends_but_no_listener() -> None:
     told = service_endpoints(
         service("web", routed(80), holds=[routed(80)]), [t], {"n1": node("n1")}
     )
-    assert [one.port for one in told.frontends[0].backends] == [4000]
+    assert [backend.port for backend in told.frontends[0].backends] == [4000]
     assert not routing_table([told], HERE).endpoints

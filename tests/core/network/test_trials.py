@@ -39,7 +39,7 @@ def task(number: int, network: str = "front", *, runs: bool = True) -> Task:
 
 
 def tried(traffic: Traffic, purpose: str) -> list[Trial]:
-    return [one for one in trials_of(traffic)[0] if one.purpose == purpose]
+    return [check for check in trials_of(traffic)[0] if check.purpose == purpose]
 
 
 def test_each_network_with_a_running_task_gets_a_dns_check_from_that_task() -> None:
@@ -68,7 +68,7 @@ def test_networks_without_dns_are_skipped() -> None:
 
 def test_vips_with_ready_tasks_are_checked() -> None:
     called = tried(Traffic(BOOK, [task(77)], NETWORKS), VIRTUAL)
-    assert {one.about: (one.host, one.port) for one in called} == {
+    assert {check.about: (check.host, check.port) for check in called} == {
         "shop_web": ("10.1.0.200", 8080),
         "blog_web": ("10.1.0.202", ANY_PORT),
         "blog_green": ("10.1.0.203", ANY_PORT),
@@ -93,7 +93,7 @@ def test_a_load_balancer_is_checked_on_a_tcp_port_with_endpoints(
     door = service("door", "", {"front": 210}, [11])
     door.balancer.CopyFrom(BalancerOptions(ports=ports))
     assert [
-        one.port for one in tried(Traffic(Book([door]), [task(77)], NETWORKS), VIRTUAL)
+        check.port for check in tried(Traffic(Book([door]), [task(77)], NETWORKS), VIRTUAL)
     ] == called
 
 
@@ -108,8 +108,8 @@ def test_tasks_restricted_by_a_policy_are_neither_target_nor_source() -> None:
         published={Listener("tcp", 8080): BEHIND},
     )
     called = tried(limited, VIRTUAL)
-    assert "shop_web" not in {one.about for one in called}
-    assert {one.end for one in called} == {End("t78", "10.1.0.78")}
+    assert "shop_web" not in {check.about for check in called}
+    assert {check.end for check in called} == {End("t78", "10.1.0.78")}
     assert not tried(limited, PUBLISHED)
     alone = Traffic(BOOK, [task(77)], NETWORKS, guards=[guard])
     assert tried(alone, NAMES), "policies do not restrict traffic to the node"
@@ -140,10 +140,10 @@ def test_checks_are_capped_and_the_skipped_ones_are_counted() -> None:
     }
     tasks = []
     for number in many:
-        one = Task(id=f"t{number}")
-        one.status.state = TASK_STATE_RUNNING
-        one.addresses.add(network_id=f"n{number}", address=f"10.{number}.0.7/24")
-        tasks.append(one)
+        running = Task(id=f"t{number}")
+        running.status.state = TASK_STATE_RUNNING
+        running.addresses.add(network_id=f"n{number}", address=f"10.{number}.0.7/24")
+        tasks.append(running)
     published = {Listener("tcp", 8000 + number): BEHIND for number in range(CALLS_MAX + 3)}
     trials, left_out = trials_of(Traffic(Book(), tasks, networks, published=published))
     assert len(trials) == NETWORKS_MAX + CALLS_MAX

@@ -69,10 +69,10 @@ class End:
     def socket(self) -> socket.socket:
         """Return a socket in the container."""
         with inside(self.container):
-            one = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        one.bind((self.inner, PORT))
-        one.settimeout(ARRIVES_S)
-        return one
+            sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        sock.bind((self.inner, PORT))
+        sock.settimeout(ARRIVES_S)
+        return sock
 
     def hears(self, other: End, text: bytes) -> bool:
         """Return whether a datagram from the other host's container reaches this one's."""

@@ -26,8 +26,8 @@ class Pair:
         self.got: tuple[list[bytes], list[bytes]] = ([], [])
         """The payloads delivered at each end."""
         self.keys = [X25519PrivateKey.generate() for _ in self.ends]
-        for one, key in zip(self.ends, self.keys, strict=True):
-            one.set_private_key(key.private_bytes_raw())
+        for end, key in zip(self.ends, self.keys, strict=True):
+            end.set_private_key(key.private_bytes_raw())
         for number in (0, 1):
             self.introduce(number)
 
@@ -45,10 +45,10 @@ class Pair:
 
     def datagrams(self, number: int) -> list[bytes]:
         """Drain one end's outgoing datagrams."""
-        out = [one for peer in self.ends[number].peers.values() for one in peer.outbox]
+        out = [datagram for peer in self.ends[number].peers.values() for datagram in peer.outbox]
         for peer in self.ends[number].peers.values():
             peer.outbox.clear()
-        self.sent_types.update(one[0] for one in out)
+        self.sent_types.update(datagram[0] for datagram in out)
         return out
 
     def deliver(self, number: int, *datagrams: bytes) -> None:

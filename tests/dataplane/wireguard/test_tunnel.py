@@ -42,8 +42,8 @@ def test_packets_go_both_ways_and_wait_for_the_first_keys() -> None:
 def test_each_packet_is_delivered_once_in_any_order(order: list[int], again: list[int]) -> None:
     pair = opened()
     sealed = [datagram for number in range(20) for datagram in pair.say(0, b"%d" % number)]
-    pair.deliver(1, *(sealed[one] for one in order), *(sealed[one] for one in again))
-    assert pair.got[1] == [b"%d" % one for one in order]
+    pair.deliver(1, *(sealed[index] for index in order), *(sealed[index] for index in again))
+    assert pair.got[1] == [b"%d" % index for index in order]
 
 
 @given(st.randoms(use_true_random=False), st.binary(max_size=1400))
@@ -89,7 +89,7 @@ def test_rekeying_under_traffic_loses_nothing() -> None:
         for number in (0, 1):
             pair.talk(number, b"%d" % sent)
         sent += 1
-    assert pair.got == ([b"%d" % one for one in range(sent)],) * 2
+    assert pair.got == ([b"%d" % index for index in range(sent)],) * 2
     assert not before & numbers_of_keys(pair)
 
 
