@@ -151,7 +151,7 @@ def test_who_is_on_a_network_is_shown_with_it(stocked: Run, control: FakeControl
         "encryption": "WireGuard in the kernel",
     }
     assert shown["clashes"] == [
-        f"network back has 10.128.0.0/24, but node {attached['node']} has 10.128.0.0/20 at eth0"
+        f"network back has 10.128.0.0/24, but node {attached['node']} has 10.128.0.0/20 on eth0"
     ]
 
 

@@ -30,7 +30,7 @@ def test_a_port_that_does_not_answer_everywhere_is_warned_about(
     beta.status.closed_ports.add(port=8080, reason="address already in use")
     said = run("service", "create", "demo:1", "--name", "web", "--publish", "8080:80")
     assert said.exit_code == 0, said.output
-    assert "port 8080/tcp does not answer on beta: address already in use" in said.stderr
+    assert "port 8080/tcp is not open on beta: address already in use" in said.stderr
 
 
 def test_create_makes_the_spec_that_its_flags_say(run: Run, control: FakeControl) -> None:

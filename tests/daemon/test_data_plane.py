@@ -89,7 +89,7 @@ def test_a_daemon_that_may_not_change_the_network_takes_the_mesh_router(tmp_path
         [*without, sys.executable, "-c", script], capture_output=True, text=True, check=True
     )
     assert "name='mesh'" in done.stdout
-    assert "needs root, or the capability CAP_NET_ADMIN" in done.stdout
+    assert "requires root or the CAP_NET_ADMIN capability" in done.stdout
 
 
 def test_no_node_is_made_that_could_not_have_what_was_asked_for(

@@ -146,7 +146,7 @@ def test_a_container_reaches_only_networks_that_it_joined(cluster: Cluster) -> N
 def test_a_container_that_is_no_task_joins_a_network_that_is_attachable(cluster: Cluster) -> None:
     first, second, _ = cluster.hosts
     attach = partial(cluster.swarmpy, first, "network", "attach")
-    assert "for tasks alone" in attach("lan_back", "guest", check=False).stderr
+    assert "is not attachable" in attach("lan_back", "guest", check=False).stderr
     assert "lan_web" in attach("lan_front", "lan_web", check=False).stderr
     place = attach("lan_front", "guest").stdout.strip()
     assert attach("lan_front", "guest").stdout.strip() == place

@@ -182,7 +182,7 @@ def test_a_port_that_a_host_uses_itself_is_named_with_the_host(swarm: LocalSwarm
         done = create(swarm, "shadowed", "swarmpy/hello:1", "-p", "8092:80")
         assert done.returncode == 0
         until(
-            lambda: "port 8092/tcp does not answer on n2" in swarm.must("why", "shadowed"),
+            lambda: "port 8092/tcp is not open on n2" in swarm.must("why", "shadowed"),
             10,
             "the reason is told",
         )

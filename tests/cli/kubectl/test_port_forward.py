@@ -66,7 +66,7 @@ async def test_a_megabyte_arrives_and_the_reply_follows_the_half_close(capsys):
 
 async def test_an_undeclared_port_and_a_closed_one_are_errors():
     async with running_pod() as (_, client, task, server), pod_ports(client, POD, task) as ports:
-        with pytest.raises(NotFound, match="declares no port 81"):
+        with pytest.raises(NotFound, match="does not declare port 81"):
             await ports.connect(81)
         server.close()
         with pytest.raises(Unavailable, match="port 80"):

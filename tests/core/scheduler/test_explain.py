@@ -279,8 +279,7 @@ def test_a_service_that_runs_says_where_its_port_does_not_answer() -> None:
     row = task("t", on="a", state=RUNNING)
     told = explain_service(web, situation(nodes, [web], [row])).summary
     assert told == (
-        "web runs: 1 of 1 tasks are up; "
-        "port 8080/tcp does not answer on host-b: address already in use"
+        "web runs: 1 of 1 tasks are up; port 8080/tcp is not open on host-b: address already in use"
     )
 
 

@@ -192,7 +192,7 @@ async def test_networks_are_unique_do_not_overlap_and_stay_while_used() -> None:
     here = builders.node("n1")
     here.description.subnets.add(subnet="fd00:7::/64", interface="eth0")
     await put(seat.store, nodes=[here])
-    with pytest.raises(Clash, match="node n1 has fd00:7::/64 at eth0"):
+    with pytest.raises(Clash, match="node n1 has fd00:7::/64 on eth0"):
         await networks.create_network(
             CreateNetworkRequest(spec=NetworkSpec(name="six", ipv6_subnet="fd00:7::/96"))
         )

@@ -337,6 +337,6 @@ async def test_which_network_hides_what_a_node_has_is_told_once(swarm: Swarm) ->
         await settle()
     told = [event for event in swarm.seat.store.view.events if event.reason == "SubnetHidden"]
     assert [event.message for event in told] == [
-        "network a has 10.9.0.0/24, but node w1 has 10.9.0.0/25 at eth0; "
-        "remove the network, and let it get another subnet"
+        "network a has 10.9.0.0/24, but node w1 has 10.9.0.0/25 on eth0; "
+        "remove the network and create it again with a different subnet"
     ]
