@@ -151,7 +151,7 @@ def test_network_inspect_shows_attached_tasks(populated: Run, control: FakeContr
         "encryption": "WireGuard in the kernel",
     }
     assert shown["clashes"] == [
-        f"network back has 10.128.0.0/24, but node {attached['node']} has 10.128.0.0/20 at eth0"
+        f"network back has 10.128.0.0/24, but node {attached['node']} has 10.128.0.0/20 on eth0"
     ]
 
 

@@ -30,7 +30,7 @@ def test_create_warns_about_a_port_that_a_node_cannot_listen_on(
     beta.status.closed_ports.add(port=8080, reason="address already in use")
     result = run("service", "create", "demo:1", "--name", "web", "--publish", "8080:80")
     assert result.exit_code == 0, result.output
-    assert "port 8080/tcp does not answer on beta: address already in use" in result.stderr
+    assert "port 8080/tcp is not open on beta: address already in use" in result.stderr
 
 
 def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:

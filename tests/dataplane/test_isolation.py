@@ -1,4 +1,4 @@
-"""Networks that are kept apart by our rules alone: the machine here has no others."""
+"""Network isolation by SwarmPy's rules alone: the test host has no other rules."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ LAN = ("192.0.2.9", "2001:db8::9")
 SETTINGS = (
     "ipv4/ip_forward",
     "ipv6/conf/all/forwarding",
-    "bridge/bridge-nf-call-iptables",  # frames within a bridge meet the rules, too
+    "bridge/bridge-nf-call-iptables",  # frames within a bridge also pass the rules
     "bridge/bridge-nf-call-ip6tables",
 )
 
 
 def networks() -> list[OverlayNetwork]:
     return [
-        replace(network(one, {}), ipv6_subnet=f"fd00:{one}::/64", is_internal=one == 2)
-        for one in range(3)
+        replace(network(index, {}), ipv6_subnet=f"fd00:{index}::/64", is_internal=index == 2)
+        for index in range(3)
     ]
 
 
@@ -50,12 +50,12 @@ class Stage:
         self.clock = HandClock()
         self.overlay = vxlan_overlay(node, self.clock)
         self.install(*networks())
-        for one in SETTINGS:
-            self.node.run("sh", "-c", f"echo 1 >/proc/sys/net/{one}")
+        for setting in SETTINGS:
+            self.node.run("sh", "-c", f"echo 1 >/proc/sys/net/{setting}")
         self.node.ip("addr", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
         self.others = {name: Machine(name) for name in (*PLACES, "lan")}
         for name, (of, number) in PLACES.items():
-            ends = [one.format(of, number) for one in FAMILIES]
+            ends = [template.format(of, number) for template in FAMILIES]
             gateways = (f"10.128.{of}.254", f"fd00:{of}::fe")
             self._plug(name, f"swb{5000 + of}", ends, gateways)
         self._plug("lan", "eth0", LAN, ("192.0.2.1", "2001:db8::1"))
@@ -63,29 +63,33 @@ class Stage:
     def _plug(
         self, name: str, bridge: str, ends: list[str] | tuple[str, str], gateways: tuple[str, str]
     ) -> None:
-        one = self.others[name]
-        one.plug(self.node, bridge, name, f"{ends[0]}/24")
-        one.ip("addr", "add", f"{ends[1]}/64", "dev", "eth0", "nodad")
+        host = self.others[name]
+        host.plug(self.node, bridge, name, f"{ends[0]}/24")
+        host.ip("addr", "add", f"{ends[1]}/64", "dev", "eth0", "nodad")
         for gateway in gateways:
-            one.ip("route", "add", "default", "via", gateway)
+            host.ip("route", "add", "default", "via", gateway)
 
     def install(self, *wanted: OverlayNetwork) -> None:
         asyncio.run(self.clock.oversleep(LOOK_AGAIN_S))
         asyncio.run(self.overlay.install(wanted))
 
     def reached_by(self, name: str, family: int) -> set[str]:
-        """Return who answers a ping within a second."""
-        known = {one: FAMILIES[family].format(*at) for one, at in PLACES.items() if one != name}
+        """Return the hosts that reply to a ping from `name` within a second."""
+        known = {
+            container: FAMILIES[family].format(*at)
+            for container, at in PLACES.items()
+            if container != name
+        }
         if name != "lan":
             known["lan"] = LAN[family]
         pings = [
-            f"{{ busybox ping -c 1 -W 1 {to} >/dev/null && echo {one}; }} &"
-            for one, to in known.items()
+            f"{{ busybox ping -c 1 -W 1 {to} >/dev/null && echo {target}; }} &"
+            for target, to in known.items()
         ]
         return set(self.others[name].run("sh", "-c", " ".join([*pings, "wait"])).split())
 
     def reached(self, family: int) -> dict[str, set[str]]:
-        """Return likewise by whom."""
+        """Return `reached_by` for every host."""
         with ThreadPoolExecutor() as pool:
             found = pool.map(self.reached_by, self.others, repeat(family))
             return dict(zip(self.others, found, strict=True))
@@ -99,15 +103,17 @@ def stage() -> Iterator[Stage]:
     with one_machine() as node:
         made = Stage(node)
         yield made
-        for one in made.others.values():
-            one.remove()
+        for host in made.others.values():
+            host.remove()
 
 
 @pytest.mark.parametrize("family", [0, 1], ids=["ipv4", "ipv6"])
-def test_networks_are_apart_and_internal_ones_lead_nowhere(stage: Stage, family: int) -> None:
+def test_networks_are_isolated_and_internal_ones_reach_nothing_else(
+    stage: Stage, family: int
+) -> None:
     stage.node.run("nft", "flush", "ruleset")
     while any(len(found) < len(PLACES) for found in stage.reached(family).values()):
-        """All find each other, a second after they began."""
+        """Wait until all hosts reach each other, which takes about a second."""
     stage.install(*networks())
     assert stage.reached(family) == {
         "web": {"web2", "lan"},
@@ -119,7 +125,7 @@ def test_networks_are_apart_and_internal_ones_lead_nowhere(stage: Stage, family:
     }
 
 
-def test_who_asks_at_a_published_port_is_led_into_another_network(stage: Stage) -> None:
+def test_published_port_traffic_may_cross_networks(stage: Stage) -> None:
     chain = "type filter hook prerouting priority 0"
     rule = f"ct mark set {PUBLISHED_MARK}"
     stage.node.run("nft", f"table ip marks {{ chain first {{ {chain}; {rule}; }}; }}")
@@ -127,14 +133,14 @@ def test_who_asks_at_a_published_port_is_led_into_another_network(stage: Stage) 
     stage.node.run("nft", "delete table ip marks")
 
 
-def test_the_next_life_of_a_daemon_knows_all_networks_that_are_there(stage: Stage) -> None:
+def test_a_restarted_daemon_keeps_isolating_existing_networks(stage: Stage) -> None:
     before = stage.tables()
     next_life = vxlan_overlay(stage.node.name, stage.clock)
     asyncio.run(next_life.install(networks()[:1], keep_others=True))
     assert stage.tables() == before
 
 
-def test_what_somebody_removes_is_put_back_and_nothing_stays_at_the_end(stage: Stage) -> None:
+def test_externally_removed_rules_are_restored_and_cleanup_leaves_nothing(stage: Stage) -> None:
     before = stage.tables()
     for words in ("flush ruleset", "flush chain ip6 swarmpy-networks forward"):
         stage.node.run("nft", *words.split())
@@ -149,7 +155,7 @@ def test_what_somebody_removes_is_put_back_and_nothing_stays_at_the_end(stage: S
     assert "swarmpy" not in stage.tables()
 
 
-def test_a_node_without_nftables_has_networks_and_says_once_what_they_lack(
+def test_without_nftables_networks_work_and_one_warning_is_logged(
     machine: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert isolation_fault(machine) == ""
@@ -158,6 +164,6 @@ def test_a_node_without_nftables_has_networks_and_says_once_what_they_lack(
     with capture_logs() as logs:
         for _ in range(2):
             assert asyncio.run(overlay.install([network()]))["net0"] != ""
-    said = [one for one in logs if one["event"] == "networks_not_isolated"]
-    assert [one["why"] for one in said] == [isolation_fault(machine)]
+    said = [entry for entry in logs if entry["event"] == "networks_not_isolated"]
+    assert [entry["why"] for entry in said] == [isolation_fault(machine)]
     assert "libnone.so is missing" in isolation_fault(machine)

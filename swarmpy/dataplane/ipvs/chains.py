@@ -1,7 +1,7 @@
-"""Who may reach virtual addresses, in the language of iptables-restore. Pure.
+"""Generates the iptables-restore input that controls access to VIPs. Pure.
 
-IPVS looks only after the filter has let packets in, and lets those pass that it knows nothing of:
-they would reach the machine itself. So the filter names what there is.
+IPVS runs after the filter table, and passes packets that match none of its services on to the host
+itself. The filter therefore allows only the services that exist.
 
 Requests to IPVS services pass `INPUT` and never `FORWARD`, so the filter also sends those for
 published ports through the administrator's rules in `DOCKER-USER`.
@@ -18,26 +18,26 @@ from swarmpy.dataplane.nftables.wanted import Rules
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
 ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))
-"""Tables and chains that ours is entered from, ahead of all other rules."""
+"""The (table, chain) pairs that jump to `CHAIN` before any other rule."""
 
 
 def mark_of(address: str) -> int:
-    """Return the mark of packets to any port of a virtual address."""
+    """Return the firewall mark of packets to any port of a VIP."""
     return int(IPv4Address(address))
 
 
 def chains(rules: Rules, user_chain: str = "") -> str:
-    """Return what puts our chains in the place of those that are there, in one step each.
+    """Return the input that replaces SwarmPy's chains, atomically in each table.
 
     `user_chain` is the administrator's chain for published ports; empty if there is none.
     """
     marks = [
-        f"-s {one.subnet} -d {one.address} -j MARK --set-mark {mark_of(one.address)}"
-        for one, tasks in rules.virtual.items()
+        f"-s {vip.subnet} -d {vip.address} -j MARK --set-mark {mark_of(vip.address)}"
+        for vip, tasks in rules.virtual.items()
         if tasks
     ]
     lines = ["*mangle", *_chain(marks), "*filter"]
-    filters = [rule for one in rules.virtual for rule in _let_in(rules, one)]
+    filters = [rule for vip in rules.virtual for rule in _let_in(rules, vip)]
     if user_chain:
         filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
     lines += _chain(filters)
@@ -60,7 +60,7 @@ def _chain(rules: list[str]) -> Iterator[str]:
 
 
 def _let_in(rules: Rules, virtual: Virtual) -> Iterator[str]:
-    """Yield what lets in who is on the network and asks for what there is, and refuses others."""
+    """Yield rules that allow a VIP's existing ports from its own network and reject the rest."""
     to = f"-d {virtual.address}"
     if rules.virtual[virtual]:
         yield f"-s {virtual.subnet} {to} -j RETURN"

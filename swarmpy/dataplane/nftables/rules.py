@@ -1,16 +1,16 @@
-"""What is written into the kernel for a routing table, in nft's own language. Pure.
+"""Generates the nft commands for a routing table. Pure.
 
 ```
-to a virtual address ─▶ networks: was it sent from its network? ─▶ virtual: how many tasks?
-    ─▶ one of so many slots, at random ─▶ tasks: (address, slot) → the task's address
+to a VIP ─▶ networks: is the source on its network? ─▶ virtual: how many tasks?
+    ─▶ a random slot ─▶ tasks: (address, slot) → the task's address
     or ─▶ virtual_ports: how many? ─▶ a slot ─▶ targets: (address, port, slot) → address and port
 to a published port ─▶ published: how many? ─▶ a slot ─▶ hops: (port, slot) → address and port
-    or, of one address ─▶ virtual_ports, as above
+    or, on an external address ─▶ virtual_ports, as above
 ```
 
-All of these are hash maps, so a packet costs the same however many services there are, and a
-change touches a handful of elements however large the table is. Only the first packet of a
-connection comes here: what is open goes on as it began.
+All of these are hash maps. The cost per packet does not depend on the number of services, and a
+change touches only a few elements. Only the first packet of a connection passes these rules, so
+open connections keep their endpoint.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from swarmpy.dataplane.nftables.wanted import Moved, Rules, moved
 
 
 def whole(rules: Rules, options: Options) -> str:
-    """Return the commands that make our table this and nothing else, whatever it was before."""
+    """Return the commands that replace the entire table."""
     lines = [f"add table {TABLE}", f"delete table {TABLE}", *skeleton(options)]
     lines += _steps(Rules(), rules, moved(Rules(), rules))
     return "\n".join(lines) + "\n"
 
 
 def changes(old: Rules, new: Rules, news: Moved) -> str:
-    """Return the commands that lead from `old` to `new` in one step; "" when nothing changes."""
+    """Return the commands that turn `old` into `new` in one transaction; "" if they are equal."""
     lines = list(_steps(old, new, news))
     return "\n".join(lines) + "\n" if lines else ""
 
 
 def removal() -> str:
-    """Return the commands after which nothing of ours is there."""
+    """Return the commands that delete the table."""
     return f"add table {TABLE}\ndelete table {TABLE}\n"
 
 
@@ -60,9 +60,9 @@ def _steps(old: Rules, new: Rules, news: Moved) -> Iterator[str]:
 def _own(old: Collection[str], new: Collection[str]) -> Iterator[str]:
     gone, added = sorted(set(old) - set(new)), sorted(set(new) - set(old))
     yield from elements("delete", "own", gone)
-    yield from elements("delete", "hairpin", (f"{one} . {one}" for one in gone))
+    yield from elements("delete", "hairpin", (f"{address} . {address}" for address in gone))
     yield from elements("add", "own", added)
-    yield from elements("add", "hairpin", (f"{one} . {one}" for one in added))
+    yield from elements("add", "hairpin", (f"{address} . {address}" for address in added))
 
 
 def _subnets(rules: Rules) -> set[str]:
@@ -70,25 +70,25 @@ def _subnets(rules: Rules) -> set[str]:
 
 
 def _networks(old: set[str], new: set[str]) -> Iterator[str]:
-    """Only who is on a network reaches its virtual addresses.
+    """Yield the chain that restricts each network's VIPs to clients on that network.
 
-    One rule for each network that the node is on: of these there are few, and an interval map
-    cannot lead to a chain that is made in the same step.
+    It has separate rules for each of the node's networks. There are few of them, and an interval
+    map cannot refer to a chain that is created in the same transaction.
     """
     if old != new:
         yield from chain(
             "networks",
             (
-                f"ip saddr {one} ip daddr {one} ip daddr {looked_up}"
-                for one in sorted(new)
+                f"ip saddr {subnet} ip daddr {subnet} ip daddr {looked_up}"
+                for subnet in sorted(new)
                 for looked_up in ("vmap @virtual", ". meta l4proto . th dport vmap @virtual_ports")
             ),
         )
 
 
 def _virtual_addresses(old: Rules, new: Rules, changed: Collection[Virtual]) -> Iterator[str]:
-    gone = [one.address for one in changed if one not in new.virtual]
-    added = [one.address for one in changed if one not in old.virtual]
+    gone = [vip.address for vip in changed if vip not in new.virtual]
+    added = [vip.address for vip in changed if vip not in old.virtual]
     if gone or added:
         yield from _networks(_subnets(old), _subnets(new))
     yield from elements("delete", "virtual_addresses", gone)
