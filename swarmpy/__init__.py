@@ -1,4 +1,4 @@
-"""SwarmPy runs containers on many hosts as if they were one."""
+"""SwarmPy is a container orchestrator in the style of Docker Swarm."""
 
 import os
 from importlib import import_module
@@ -8,13 +8,13 @@ __version__ = "0.1.0"
 __all__ = ["Client", "SyncClient", "__version__"]
 
 _SDK = {"Client": "swarmpy.client.client", "SyncClient": "swarmpy.client.sync"}
-"""Imported when first asked for: `import swarmpy` alone costs nothing. Types: __init__.pyi."""
+"""Imported lazily, so that `import swarmpy` is fast. The types are in __init__.pyi."""
 
-# gRPC reads these once, while it is imported, so they are set before anything of ours imports it.
-# It cannot be told "TLS 1.3 only"; but TLS 1.2 with nothing else than an RSA suite cannot be
-# spoken with our ECDSA certificates, and the suites of TLS 1.3 are not touched by this.
+# gRPC reads these variables once on import, so they must be set before it is imported.
+# It has no "TLS 1.3 only" option. Allowing only an RSA cipher suite has the same effect: TLS 1.2
+# cannot use it with our ECDSA certificates, and the setting does not affect TLS 1.3.
 os.environ.setdefault("GRPC_SSL_CIPHER_SUITES", "ECDHE-RSA-AES128-GCM-SHA256")
-# Otherwise it writes a line to stderr for every handshake that fails.
+# Otherwise gRPC writes a line to stderr for every failed handshake.
 os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 
 

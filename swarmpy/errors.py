@@ -1,35 +1,35 @@
-"""Every error SwarmPy raises on purpose, the same class on both sides of the wire.
+"""SwarmPy's expected errors. A client raises the same class as the server did.
 
 SwarmPyError                    exit  gRPC status
 ├── InvalidInput                   2  INVALID_ARGUMENT     a field or flag is wrong
-│   └── InvalidManifest            2  INVALID_ARGUMENT     all faults of a file, each with its place
-├── CannotBePlaced                 3  FAILED_PRECONDITION  no node takes a task
+│   └── InvalidManifest            2  INVALID_ARGUMENT     all errors in a file, with positions
+├── CannotBePlaced                 3  FAILED_PRECONDITION  a task is unschedulable
 ├── Unhealthy                      4  FAILED_PRECONDITION  tasks do not stay up
 │   └── RolledBack                 4  FAILED_PRECONDITION  an update failed and was undone
 ├── TimedOut                       5  DEADLINE_EXCEEDED
-├── Clash                          6  FAILED_PRECONDITION  what is there stands in the way
-│   ├── Conflict                   6  ABORTED              a row changed since it was read
+├── Clash                          6  FAILED_PRECONDITION  conflicts with the current state
+│   ├── Conflict                   6  ABORTED              an object changed after it was read
 │   ├── AlreadyExists              6  ALREADY_EXISTS
 │   └── InUse                      6  FAILED_PRECONDITION
 ├── NotFound                       1  NOT_FOUND
-├── Ambiguous                      1  FAILED_PRECONDITION  a prefix names several objects
+├── Ambiguous                      1  FAILED_PRECONDITION  a prefix matches several objects
 ├── PermissionDenied               1  PERMISSION_DENIED
 │   └── TokenRefused               1  UNAUTHENTICATED      unknown, expired or used up
-├── Unavailable                    1  UNAVAILABLE          right request, wrong moment
+├── Unavailable                    1  UNAVAILABLE          temporary; a retry may succeed
 │   ├── NoLeader                   1  UNAVAILABLE
-│   ├── NotLeader                  1  UNAVAILABLE          `fields["leader"]` is whom to ask
-│   ├── OutcomeUnknown             1  UNAVAILABLE          it may have happened: look again
-│   ├── DaemonUnreachable          1  UNAVAILABLE          no node daemon answers here
-│   └── EngineUnavailable          1  UNAVAILABLE          no container engine answers
+│   ├── NotLeader                  1  UNAVAILABLE          `fields["leader"]` is the leader's address
+│   ├── OutcomeUnknown             1  UNAVAILABLE          the write may have been applied
+│   ├── DaemonUnreachable          1  UNAVAILABLE          the local daemon is not responding
+│   └── EngineUnavailable          1  UNAVAILABLE          the container engine is unreachable
 ├── StorageFull                    1  RESOURCE_EXHAUSTED
 ├── StorageCorrupt                 1  DATA_LOSS
-├── TaskRefused                    1  FAILED_PRECONDITION  it cannot start; do not try again
+├── TaskRefused                    1  FAILED_PRECONDITION  the task cannot start; do not retry
 │   └── ImageMissing               1  FAILED_PRECONDITION
-└── WrongState                     1  FAILED_PRECONDITION  this node cannot do that now
-    └── Locked                     1  FAILED_PRECONDITION  its keys are not open yet: swarmpy unlock
+└── WrongState                     1  FAILED_PRECONDITION  not possible in the current state
+    └── Locked                     1  FAILED_PRECONDITION  the node needs `swarmpy unlock`
 
-An error says what happened, to what, and what to do next. A bug is not in this tree:
-bugs are `AssertionError`s, and they crash.
+An error names the object, what went wrong, and what to do next. Bugs are not in this hierarchy:
+they raise `AssertionError` and crash the process.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from typing import ClassVar, Self
 
 
 class SwarmPyError(Exception):
-    """Base of all expected failures; safe to show to a user as it is."""
+    """The base class of all expected errors. They are safe to show to users."""
 
     exit_code: ClassVar[int] = 1
     grpc_status: ClassVar[str] = "INTERNAL"
@@ -59,7 +59,7 @@ class InvalidInput(SwarmPyError):
 
 
 class InvalidManifest(InvalidInput):
-    """`message` holds one line per fault: `file:line:col path: what, expected, do this`."""
+    """`message` has one line per validation error, each starting with `file:line:col path:`."""
 
 
 class CannotBePlaced(SwarmPyError):
@@ -95,7 +95,7 @@ class AlreadyExists(Clash):
 
     @classmethod
     def named(cls, kind: str, name: str) -> Self:
-        return cls(f"a {kind} named {name!r} exists already", remedy=_listing(kind))
+        return cls(f"a {kind} named {name!r} already exists", remedy=_listing(kind))
 
 
 class InUse(Clash):
@@ -123,7 +123,7 @@ class TokenRefused(PermissionDenied):
 
 
 class Unavailable(SwarmPyError):
-    """Right request, wrong moment: the same call may succeed later."""
+    """A temporary failure: the same call may succeed later."""
 
     grpc_status = "UNAVAILABLE"
 
@@ -134,9 +134,9 @@ class NoLeader(Unavailable):
     @classmethod
     def counted(cls, up: int, total: int) -> Self:
         return cls(
-            f"the swarm has no leader: {up} of {total} managers answer, "
+            f"the swarm has no leader: {up} of {total} managers are reachable, "
             f"{total // 2 + 1} are needed",
-            remedy="start the other managers again; writes resume by themselves",
+            remedy="start the other managers again; writes resume automatically",
         )
 
 
@@ -148,7 +148,7 @@ class NotLeader(Unavailable):
 
     @classmethod
     def ask(cls, leader: str) -> Self:
-        return cls("this manager does not lead", fields={"leader": leader})
+        return cls("this manager is not the leader", fields={"leader": leader})
 
 
 class OutcomeUnknown(Unavailable):
@@ -186,11 +186,11 @@ class WrongState(SwarmPyError):
 class Locked(WrongState):
     @classmethod
     def node(cls, what: str) -> Self:
-        return cls(f"this {what} is locked: its keys are not open yet", remedy="swarmpy unlock")
+        return cls(f"this {what} is locked", remedy="swarmpy unlock")
 
 
 def error_classes() -> dict[str, type[SwarmPyError]]:
-    """Return every class of the tree by its name, for the other side of the wire."""
+    """Return all error classes by name, for decoding errors received over RPC."""
 
     def below(cls: type[SwarmPyError]) -> list[type[SwarmPyError]]:
         return [cls, *(sub for child in cls.__subclasses__() for sub in below(child))]
@@ -199,9 +199,9 @@ def error_classes() -> dict[str, type[SwarmPyError]]:
 
 
 _NOUNS = {"cron job": "cronjob", "join token": "token", "load balancer": "balancer"}
-"""Kinds whose noun on the command line is another."""
+"""Kinds whose CLI command has a different name."""
 
 
 def _listing(kind: str) -> str:
-    """Return the command that shows which names there are."""
+    """Return the command that lists the objects of a kind."""
     return f"swarmpy {_NOUNS.get(kind, kind)} ls"

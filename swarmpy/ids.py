@@ -1,4 +1,4 @@
-"""Makes identifiers. Chance comes from outside, so a seed replays them."""
+"""Generates object ids. The RNG is injected, so that a seed reproduces them."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 
 ALPHABET: Final = "0123456789abcdefghijklmnopqrstuvwxyz"
 LENGTH: Final = 16
-"""Characters of an id: 82 bits, so two swarms' ids do not meet either."""
+"""Characters per id. That is 82 bits, so ids do not collide even across swarms."""
 
 _MADE_AT_ONCE: Final = 512
-"""At most: a few bytes of chance are thrown away."""
+"""An upper bound, because some random bytes are rejected."""
 
 
 class _Characters:
-    """Turns bytes of chance into characters, each as likely as the others."""
+    """Maps random bytes to uniformly distributed characters by rejection sampling."""
 
     def __init__(self, alphabet: str) -> None:
         fair = 256 - 256 % len(alphabet)
@@ -22,7 +22,7 @@ class _Characters:
         self._unfair = bytes(range(fair, 256))
 
     def of(self, chance: bytes) -> str:
-        """Return a character for each byte, but for those that would favour the first ones."""
+        """Return one character per byte, skipping the bytes that would cause modulo bias."""
         return chance.translate(self._table, self._unfair).decode()
 
 
@@ -31,10 +31,10 @@ _LETTER: Final = _Characters(ALPHABET[10:])
 
 
 class IdSource:
-    """Gives ids of 16 lower-case letters and digits, the first a letter.
+    """Generates ids of 16 lowercase letters and digits, starting with a letter.
 
-    Chance is drawn for many ids at once: the system's costs a call of the kernel each time, and
-    gives the interpreter's lock away.
+    Random bytes are drawn in batches, because each call to the system RNG is a system call and
+    releases the GIL.
     """
 
     def __init__(self, rng: random.Random) -> None:

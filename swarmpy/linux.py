@@ -1,7 +1,7 @@
-"""What Linux can, and Python does not offer, or not in every build.
+"""Linux system calls that Python does not expose, or not in every build.
 
-Portable ones, such as conda's, are made against an old C library, and lack `os.memfd_create` and
-`os.pidfd_open` wherever they run. Everything here raises OSError.
+Portable builds such as conda's are linked against an old C library and lack `os.memfd_create` and
+`os.pidfd_open`. All functions here raise OSError on failure.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _CALLS: Final = {
     "io_submit": (209, 2),
     "keyctl": (250, 219),
 }
-"""Their numbers on x86_64, and in asm-generic/unistd.h."""
+"""System call numbers on x86_64 and in asm-generic/unistd.h."""
 _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
 _COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else None
 _PIDFD_OPEN: Final = 434
-"""Calls this young have one number on all of them, and on others."""
+"""Recent system calls such as this one have the same number on all common architectures."""
 
 NOBODY: Final = 65534
 """User and group id of processes that have dropped their privileges."""
@@ -52,7 +52,7 @@ _LAZY_MODULES: Final = (
 
 
 def libc(function: str, *arguments: object) -> int:
-    """Return what a function of the C library does that fails with -1 and errno."""
+    """Call a C library function that signals failure with -1 and errno."""
     result: int = getattr(_LIBC, function)(*arguments)
     if result < 0:
         code = ctypes.get_errno()
@@ -61,23 +61,23 @@ def libc(function: str, *arguments: object) -> int:
 
 
 def syscall(name: str, *arguments: object) -> int:
-    """Return what the kernel answers to a call that the C library has no function for.
+    """Make a system call that has no wrapper in the C library.
 
-    Numbers are passed as C's `int`; a wider one has to be a `ctypes.c_ulong`.
+    Integers are passed as C `int`. Pass wider values as `ctypes.c_ulong`.
     """
     if _COLUMN is None:
-        raise OSError(errno.ENOSYS, f"{name} is not known on this processor")
+        raise OSError(errno.ENOSYS, f"{name} is not supported on this architecture")
     return libc("syscall", _CALLS[name][_COLUMN], *arguments)
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor that can be read once a process has ended."""
+    """Return a file descriptor that becomes readable when the process exits."""
     return libc("syscall", _PIDFD_OPEN, pid, 0)
 
 
 @contextmanager
 def memory_file(data: bytes) -> Iterator[str]:
-    """Give the path of a file that is on no disk, for libraries that read from files only."""
+    """Yield the path of an in-memory file, for libraries that can read only from files."""
     with open(libc("memfd_create", b"swarmpy", _MFD_CLOEXEC), "wb") as file:
         file.write(data)
         file.flush()
@@ -85,7 +85,7 @@ def memory_file(data: bytes) -> Iterator[str]:
 
 
 def claim(name: str) -> socket.socket:
-    """Return what one process of a network namespace can have, until it closes that or ends."""
+    """Acquire a named lock in this network namespace. It is held until the socket is closed."""
     sock = socket.socket(socket.AF_UNIX)
     try:
         sock.bind(f"\0swarmpy-{name}")

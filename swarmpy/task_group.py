@@ -1,4 +1,4 @@
-"""A group of tasks in which a cancellation is never lost."""
+"""A TaskGroup that never loses a cancellation."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING
 _CANCELS_ANEW = sys.version_info >= (3, 13)
 
 if TYPE_CHECKING:
-    TaskGroup = asyncio.TaskGroup  # noqa: TID251  this is the one that all others use
+    TaskGroup = asyncio.TaskGroup  # noqa: TID251  the only allowed use
 else:
 
     class TaskGroup(asyncio.TaskGroup):  # noqa: TID251  as above
-        """Whoever cancels is heard at once, even if a task fails in the same turn.
+        """Propagates an outer cancellation even if a task fails in the same loop iteration.
 
-        Python's own raises the failure then. A caller that answers failures with another attempt
-        never knew that it was to end (https://github.com/python/cpython/issues/116720); as of
-        3.13 it is cancelled anew, when that attempt has begun.
+        asyncio's TaskGroup raises the task's error in that case, so a caller that retries on errors
+        misses the cancellation (https://github.com/python/cpython/issues/116720). Since 3.13 the
+        caller is cancelled again, but only after the retry has started.
         """
 
         async def __aexit__(
@@ -32,9 +32,9 @@ else:
                 await super().__aexit__(kind, error, traceback)
             except BaseExceptionGroup as failures:
                 if self._parent_cancel_requested and not (was_counted or _CANCELS_ANEW):
-                    task.uncancel()  # by the group itself while it waited; nobody else's
+                    task.uncancel()  # undo the group's own cancellation of its parent
                 if task.cancelling():
                     if _CANCELS_ANEW:
-                        await asyncio.sleep(0)  # here, and not in whatever cleans up next
+                        await asyncio.sleep(0)  # take the cancellation here, not in later cleanup
                     raise asyncio.CancelledError from failures
                 raise

@@ -1,5 +1,5 @@
-"""The composition root: one node, from settings to running parts."""
+"""The composition root: builds and runs one node from its settings."""
 
 import gc
 
-gc.set_threshold(100_000)  # until all is loaded: garbage.py
+gc.set_threshold(100_000)  # collect rarely during imports; gc_tuning.py sets the final values

@@ -1,4 +1,4 @@
-"""One node, in the foreground: `python -m swarmpy.daemon STATE_DIR`. Ends on SIGTERM or SIGINT."""
+"""Runs one node in the foreground until SIGTERM or SIGINT: `python -m swarmpy.daemon STATE_DIR`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 
 OPEN_FILES = 65_536
 SETTINGS_WRONG = 2
-"""Exit code that a supervisor must not answer with another start."""
+"""The exit code for invalid settings. A supervisor must not restart the daemon after it."""
 
 
 async def run(state_dir: Path) -> None:
@@ -53,7 +53,7 @@ def _first(failures: BaseExceptionGroup[SwarmPyError]) -> SwarmPyError:
 
 
 def _allow_many_files() -> None:
-    """A shell allows 1,024 unless asked: too few for routers, which inherit what is set here."""
+    """Raise the open file limit. The usual 1,024 is too low for the routers, which inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
 

@@ -1,5 +1,6 @@
-"""What `swarmpy init`, `join` and `leave` do on this machine. Everything that people must hear
-about happens in the caller's process; only then does a daemon start.
+"""The local steps of `swarmpy init`, `join` and `leave`.
+
+Steps whose errors the user must see run in the caller's process, before a daemon is started.
 """
 
 from __future__ import annotations
@@ -45,11 +46,11 @@ STOP_TIMEOUT_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """A node that can be started."""
+    """A node whose state directory is ready, so that it can be started."""
 
     settings: Settings
     key_to_keep: str = field(default="", repr=False)
-    """Set: what the operator must write down, for this node waits for it after a boot."""
+    """If set, a key that the operator must save, because the node needs it after a reboot."""
 
 
 def prepare_first(
@@ -59,18 +60,18 @@ def prepare_first(
     autolock: bool = False,
     told: ClusterSpec | None = None,
 ) -> Prepared:
-    """Make this machine the first manager of a new swarm, which is `told` its settings.
+    """Prepare this host as the first manager of a new swarm with the given cluster settings.
 
     Raises:
-        WrongState: it is in a swarm already, a port is taken, or its directory is not empty or
-            cannot be written.
-        EngineUnavailable: it shall use a Docker Engine, and none answers.
-        InvalidInput: the node's key cannot be kept where it was wished; a setting is wrong.
+        WrongState: the host is already in a swarm, a port is in use, or the state directory is not
+            empty or not writable.
+        EngineUnavailable: the node needs a Docker Engine, and none is reachable.
+        InvalidInput: the key source or a setting is invalid.
     """
     settings = with_local_addresses(settings.checked())
     told = told or ClusterSpec()
     validate_cluster_settings(told)
-    _source(settings, wish, "anybody")  # what cannot be granted leaves nothing behind
+    _source(settings, wish, "placeholder")  # validate the key source before writing anything
     disk = LocalDisk()
     check_place(settings, disk)
     rng, clock = random.SystemRandom(), SystemClock()
@@ -92,15 +93,15 @@ def prepare_first(
 def prepare_joining(
     settings: Settings, address: str, token: str, wish: KeyWish = NO_WISH
 ) -> Prepared:
-    """Get this machine a certificate of the swarm at `address`, without starting it.
+    """Get a certificate from the swarm at `address` and prepare the node, without starting it.
 
     Raises:
         WrongState: as `prepare_first`.
-        InvalidInput: the node's key cannot be kept where it was wished.
+        InvalidInput: the key source is invalid.
         TokenRefused, Unavailable, InvalidInput: as `swarmpy.rpc.join_client.join`.
     """
     settings = with_local_addresses(settings.checked())
-    _source(settings, wish, "anybody")  # what cannot be granted must cost no token
+    _source(settings, wish, "placeholder")  # validate the key source before using up the token
     disk = LocalDisk()
     check_place(settings, disk)
     key_pem, csr_pem = new_key_and_csr()
@@ -116,7 +117,7 @@ def prepare_joining(
 
 
 def start(settings: Settings) -> None:
-    """Start the daemon of a prepared node, and return once it answers. Raises TimedOut."""
+    """Start the daemon of a prepared node and wait until it responds. Raises TimedOut."""
     if systemd.runs():
         systemd.install(settings)
     else:
@@ -132,25 +133,24 @@ def start(settings: Settings) -> None:
 
 
 def run_foreground(settings: Settings) -> None:
-    """Become the daemon of a prepared node."""
+    """Replace this process with the daemon of a prepared node."""
     os.execv(sys.executable, [sys.executable, "-m", "swarmpy.daemon", str(settings.state_dir)])
 
 
 def settings_here(settings: Settings) -> Settings:
-    """Return the settings of the node that lives in `settings.state_dir`. Raises WrongState."""
+    """Return the stored settings of the node in `settings.state_dir`. Raises WrongState."""
     return load(settings.state_dir, LocalDisk())
 
 
 def leave(settings: Settings) -> None:
-    """`swarmpy leave`: stop the daemon, which tells the other nodes; remove this node's tasks, and
-    forget the swarm.
+    """`swarmpy leave`: stop the daemon, which notifies its peers, and remove all tasks and state.
 
     Raises:
-        WrongState: this machine is in no swarm.
-        TimedOut: the daemon does not stop.
+        WrongState: this host is not in a swarm.
+        TimedOut: the daemon did not stop.
     """
     settings = load(settings.state_dir, LocalDisk())
-    with contextlib.suppress(OSError):  # a full disk: then the others find it out by themselves
+    with contextlib.suppress(OSError):  # if the disk is full, peers detect a failure instead
         Farewell(LocalDisk(), settings.state_dir).want()
     stop(settings)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
@@ -160,7 +160,7 @@ def leave(settings: Settings) -> None:
 
 
 def stop(settings: Settings) -> None:
-    """Stop the daemon and leave everything else as it is. Raises TimedOut."""
+    """Stop the daemon, and keep its tasks and state. Raises TimedOut."""
     if systemd.runs():
         systemd.remove()
         return
@@ -172,7 +172,7 @@ def stop(settings: Settings) -> None:
     while _alive(pid):
         if time.monotonic() > deadline:
             raise TimedOut(
-                f"the daemon (process {pid}) does not stop", remedy=f"kill -9 {pid}, then repeat"
+                f"the daemon (process {pid}) did not stop", remedy=f"kill -9 {pid}, then try again"
             )
         time.sleep(0.05)
 
@@ -199,7 +199,7 @@ def _source(settings: Settings, wish: KeyWish, node_id: str) -> AnySource:
 
 
 def _forget_key(settings: Settings) -> None:
-    """Remove the node's key, wherever it is: nothing is left that it opens."""
+    """Delete the node key from its key source."""
     disk = LocalDisk()
     try:
         identity = StoredIdentity.load(disk, settings.state_dir)
@@ -212,7 +212,7 @@ def _forget_key(settings: Settings) -> None:
                 random.SystemRandom(),
             ).source().forget()
     except (SwarmPyError, OSError) as error:
-        sys.stderr.write(f"warning: the node's key was not removed: {error}\n")
+        sys.stderr.write(f"warning: cannot remove the node key: {error}\n")
 
 
 def _wait_until_it_answers(settings: Settings) -> None:
@@ -224,6 +224,6 @@ def _wait_until_it_answers(settings: Settings) -> None:
     log = log_file(settings.state_dir)
     last = log.read_text(errors="replace").splitlines()[-5:] if log.exists() else []
     raise TimedOut(
-        "the daemon does not answer: " + " | ".join(last),
-        remedy=f"read {log}; swarmpy doctor; swarmpy leave gives up",
+        "the daemon is not responding: " + " | ".join(last),
+        remedy=f"check {log} or run swarmpy doctor; to start over, run swarmpy leave",
     )

@@ -1,4 +1,4 @@
-"""One process at a time works on a state directory."""
+"""An exclusive lock on a state directory."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from swarmpy.errors import WrongState
 
 @contextlib.contextmanager
 def claimed(state_dir: Path) -> Iterator[None]:
-    """Hold the directory for a block. The kernel lets go of it however the process ends.
+    """Lock the directory for the block. The kernel releases the lock if the process exits.
 
     Raises:
-        WrongState: another process holds it: the daemon runs.
+        WrongState: another process holds the lock, which means that the daemon is running.
     """
     descriptor = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -24,7 +24,7 @@ def claimed(state_dir: Path) -> Iterator[None]:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise WrongState(
-                f"the daemon of {state_dir} runs",
+                f"the daemon for {state_dir} is running",
                 remedy="stop it first: systemctl stop swarmpy, or kill the process in daemon.pid",
             ) from error
         yield

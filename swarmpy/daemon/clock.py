@@ -1,4 +1,4 @@
-"""The real clock."""
+"""The system clock."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 
 
 class SystemClock:
-    """Implements `seams.Clock` by the machine's time."""
+    """Implements the `Clock` interface with the host's time."""
 
     def now(self) -> float:
         return time.time()

@@ -1,7 +1,7 @@
-"""`swarmpy dev`: a whole swarm on this machine, gone again on Ctrl-C.
+"""`swarmpy dev`: runs a temporary swarm on this host until Ctrl-C.
 
-Node N is a process of its own that listens on 127.0.0.(10+N) alone, so that five nodes can answer
-on the same published port. They share this machine's Docker Engine, or run plain processes.
+Node N is a separate process that listens only on 127.0.0.(10+N), so that all nodes can publish the
+same port. The nodes share the host's Docker Engine, or run plain processes.
 """
 
 from __future__ import annotations
@@ -33,54 +33,53 @@ from swarmpy.runtime.docker.client import docker_answers
 
 NODES_MAX = 20
 HTTP_PORT, HTTPS_PORT = 8000, 8443
-"""Of the nodes' ingress routers: nobody need be root."""
+"""The ingress ports. They are unprivileged, so that root is not needed."""
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
 REQUEST_PAUSE_S = 0.02
-"""Between the requests that check that every replica answers."""
+"""The delay between the requests that check that every replica responds."""
 
 
 @dataclass(frozen=True, slots=True)
 class DevSwarm:
-    """What kind of swarm to make."""
+    """The options of a development swarm."""
 
     managers: int = 3
     workers: int = 2
     runtime: str = "auto"
     state_dir: Path | None = None
-    """Kept when given; else a temporary directory."""
+    """If set, the directory is kept on exit. Otherwise a temporary directory is used."""
     deploy: Path | None = None
     """A Compose file to deploy once the nodes are ready."""
     once: bool = False
-    """Check that what was deployed answers, then end."""
+    """Exit after checking that the deployed services respond."""
     variables: Mapping[str, str] = field(default_factory=dict)
-    """For the Compose file, beside the environment."""
+    """Variables for the Compose file, in addition to the environment."""
 
     def checked(self) -> DevSwarm:
         if not 1 <= self.managers <= 7 or not self.managers % 2:
             raise InvalidInput(
-                f"{self.managers} managers: expected 1, 3, 5 or 7",
-                remedy="an even number tolerates no more failures than one less",
+                f"invalid number of managers {self.managers}: expected 1, 3, 5 or 7",
+                remedy="use an odd number; an even one does not tolerate more failures",
             )
         if self.workers < 0 or self.managers + self.workers > NODES_MAX:
-            raise InvalidInput(f"expected at most {NODES_MAX} nodes")
+            raise InvalidInput(f"invalid number of nodes: expected at most {NODES_MAX} nodes")
         return self
 
 
 def run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
-    """Make the swarm, say where it is, and take it down on SIGINT or SIGTERM, or when `once` is
-    done.
+    """Run the swarm until SIGINT or SIGTERM, or with `once` until the check has passed.
 
     Raises:
-        TimedOut: the nodes do not get ready.
-        Unhealthy: what was deployed does not answer.
+        TimedOut: the nodes did not become ready.
+        Unhealthy: a deployed service does not respond.
     """
     with contextlib.suppress(KeyboardInterrupt):
         asyncio.run(_run(wanted.checked(), say))
 
 
 async def _run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
-    for number in (signal.SIGINT, signal.SIGTERM):  # a shell lets its background ignore the first
+    for number in (signal.SIGINT, signal.SIGTERM):  # shells make background jobs ignore SIGINT
         asyncio.get_running_loop().add_signal_handler(number, _interrupt)
     began = time.monotonic()
     async with _swarm(wanted, say) as client:
@@ -90,7 +89,7 @@ async def _run(wanted: DevSwarm, say: Callable[[str], None]) -> None:
             await _deploy(wanted, client, say)
             say(f"total     {time.monotonic() - began:.1f} s")
         if not wanted.once:
-            say("Ctrl-C takes it all down")
+            say("Press Ctrl-C to stop and remove the swarm")
             await asyncio.Event().wait()
 
 
@@ -100,13 +99,16 @@ def _interrupt() -> None:
 
 @contextlib.asynccontextmanager
 async def _swarm(wanted: DevSwarm, say: Callable[[str], None]) -> AsyncIterator[Client]:
-    """Give a client of the swarm's first manager; every process ends with the block."""
+    """Start the swarm and yield a client for its first manager. All nodes stop after the block."""
     root = wanted.state_dir or Path(tempfile.mkdtemp(prefix="swarmpy-dev-"))
     root.mkdir(parents=True, exist_ok=True)
     runtime = wanted.runtime
     if runtime == "auto":
         runtime = "docker" if await asyncio.to_thread(docker_answers) else "process"
-    say(f"runtime   {runtime}" + (" (no Docker Engine answers)" if runtime == "process" else ""))
+    say(
+        f"runtime   {runtime}"
+        + (" (no Docker Engine is reachable)" if runtime == "process" else "")
+    )
     nodes: list[_NodeProcess] = []
     try:
         first = (
@@ -144,7 +146,7 @@ def _settings(root: Path, number: int, runtime: str) -> Settings:
 
 
 def _wish(root: Path, number: int) -> KeyWish:
-    """Keep the nodes' keys within the swarm's directory, yet beside nobody's data."""
+    """Store the node's key in the swarm's directory, but outside all state directories."""
     return KeyWish(f"file:{root / 'keys' / f'n{number}'}")
 
 
@@ -176,7 +178,7 @@ async def _until_ready(client: Client, wanted: DevSwarm) -> None:
             raise TimedOut(
                 f"{ready} of {wanted.managers + wanted.workers} nodes are ready after "
                 f"{READY_TIMEOUT_S:.0f} s",
-                remedy="read daemon.log in the nodes' directories",
+                remedy="check daemon.log in each node's state directory",
             )
         await asyncio.sleep(0.1)
 
@@ -194,7 +196,7 @@ async def _deploy(wanted: DevSwarm, client: Client, say: Callable[[str], None]) 
         for url in await _urls(client, service):
             replicas = max(1, service.spec.replicated.replicas)
             answers = await asyncio.to_thread(_answers, url, replicas)
-            say(f"answers   {url} by {answers} replicas")
+            say(f"serving   {url} from {answers} replicas")
 
 
 async def _urls(client: Client, service: Service) -> list[str]:
@@ -203,10 +205,10 @@ async def _urls(client: Client, service: Service) -> list[str]:
 
 
 def _answers(url: str, replicas: int) -> int:
-    """Return how many different pages come; they name the replica.
+    """Return the number of distinct responses, each of which identifies a replica.
 
     Raises:
-        Unhealthy: fewer than there are replicas.
+        Unhealthy: fewer replicas than expected responded.
     """
     pages: set[bytes] = set()
     deadline = time.monotonic() + READY_TIMEOUT_S
@@ -219,11 +221,11 @@ def _answers(url: str, replicas: int) -> int:
         if len(pages) >= replicas:
             return len(pages)
         time.sleep(REQUEST_PAUSE_S)
-    raise Unhealthy(f"{url}: {len(pages)} of {replicas} replicas answer", remedy="swarmpy why")
+    raise Unhealthy(f"{url}: {len(pages)} of {replicas} replicas responded", remedy="swarmpy why")
 
 
 class _NodeProcess:
-    """One node's daemon, as a child of ours."""
+    """One node's daemon, run as a child process."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -233,11 +235,11 @@ class _NodeProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                start_new_session=True,  # Ctrl-C is ours to hear
+                start_new_session=True,  # so that Ctrl-C reaches only this process
             )
 
     async def answers(self) -> None:
-        """Return once the node's socket is there. Raises TimedOut."""
+        """Wait until the node's socket exists. Raises TimedOut."""
         deadline = time.monotonic() + READY_TIMEOUT_S
         while not self.settings.socket_path.exists():
             if self._process.poll() is not None or time.monotonic() > deadline:
@@ -257,7 +259,7 @@ class _NodeProcess:
             self._process.wait()
 
     def wipe(self) -> None:
-        """Remove this node's tasks from the machine."""
+        """Remove this node's tasks from the host."""
         argv = [sys.executable, "-m", "swarmpy.daemon.wipe", str(self.settings.state_dir)]
         subprocess.run(argv, check=False, stdin=subprocess.DEVNULL)
 

@@ -1,4 +1,4 @@
-"""Chooses what runs a node's containers."""
+"""Selects a node's container runtime."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarmpy.runtime.process.runtime import ProcessRuntime
 
 
 def check_engine(settings: Settings) -> None:
-    """Raise EngineUnavailable when this node is to use a Docker Engine and none answers."""
+    """Raise EngineUnavailable if this node needs a Docker Engine and none is reachable."""
     if settings.runtime != "process":
         engine_version(settings.docker_host)
 
@@ -18,7 +18,7 @@ def check_engine(settings: Settings) -> None:
 def make_runtime(
     settings: Settings, node_id: str, clock: Clock, names: NameServer | None = None
 ) -> DockerRuntime | ProcessRuntime:
-    """Return the runtime that the settings ask for; a Docker Engine may come up later."""
+    """Return the configured runtime. The Docker Engine does not have to be running yet."""
     directory = settings.state_dir / "runtime"
     address = settings.advertise_address
     if settings.runtime == "process":

@@ -1,6 +1,6 @@
-"""What the first manager of a swarm holds until the swarm itself holds it: the authority's key,
-the unlock key when autolock is wanted, and its settings. The file is sealed with the
-node's own keys.
+"""The first manager's bootstrap state: the CA, the unlock key and the initial cluster settings.
+
+It is kept in a file encrypted with the node's data keys until it is in the replicated store.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ NAME = "founding.pb"
 
 @dataclass(frozen=True, slots=True)
 class Founding:
-    """A new swarm's id and authority. The file goes once they are in the replicated store."""
+    """A new swarm's id, CA and settings."""
 
     cluster_id: str
     authority: Authority
     unlock_key: bytes = field(default=b"", repr=False)
-    """Set: the swarm begins with autolock on."""
+    """If set, the swarm starts with autolock enabled."""
     settings: ClusterSpec = field(default_factory=ClusterSpec)
-    """What it is told to begin with."""
+    """The initial cluster settings."""
 
     def save(self, disk: Disk, state_dir: Path, seal: Seal) -> None:
         row = Cluster(
@@ -40,10 +40,10 @@ class Founding:
 
     @staticmethod
     def load(disk: Disk, state_dir: Path, seal: Seal) -> Founding | None:
-        """Return what was saved; None when the swarm holds it already.
+        """Return the saved state, or None if it has already been moved to the store.
 
         Raises:
-            StorageCorrupt: it cannot be opened.
+            StorageCorrupt: the file cannot be decrypted.
         """
         try:
             data = disk.read(_file(state_dir))

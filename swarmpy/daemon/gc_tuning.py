@@ -1,7 +1,8 @@
-"""How often Python looks for garbage that refers to itself: seldom, for a manager makes little.
+"""Raises the cyclic GC thresholds; managers create few reference cycles.
 
-By default it looks through what is new after every 700 objects, and through all there are after a
-quarter more of them: with thousands of entries and proposals under way that is a tenth of the time.
+By default Python collects the youngest generation after every 700 allocations, and all objects
+whenever their number has grown by a quarter. With thousands of log entries and proposals in flight,
+that takes a tenth of the time.
 """
 
 from __future__ import annotations
@@ -10,15 +11,15 @@ import gc
 from typing import Final
 
 YOUNG_OBJECTS: Final = 20_000
-"""New objects between two looks at them. Raised: garbage that refers to itself stays longer."""
+"""Allocations between collections of generation 0. Higher: cyclic garbage lives longer."""
 YOUNG_LOOKS: Final = 50
-"""Looks at the new ones for each look at those that survived one."""
+"""Collections of generation 0 per collection of generation 1."""
 OLDER_LOOKS: Final = 100
-"""Of these for each look at all."""
+"""Collections of generation 1 per full collection."""
 
 
 def look_seldom() -> None:
-    """Look through what is there for the last time; call it when everything is imported."""
+    """Freeze the existing objects and set the thresholds. Call this after all imports."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS, YOUNG_LOOKS, OLDER_LOOKS)

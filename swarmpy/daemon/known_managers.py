@@ -1,4 +1,4 @@
-"""Remembers where the managers are, so that a restarted node finds its swarm again."""
+"""Stores the managers' addresses, so that a restarted node can reconnect to its swarm."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from swarmpy.pb.join_pb2 import JoinResponse, QuorumMember
 from swarmpy.rpc.address import join_address
 
 JOINED_THROUGH = ""
-"""Stands for the node id of the manager that this node joined through, which it is not told."""
+"""A placeholder for the unknown node id of the manager that this node joined through."""
 
 log = structlog.get_logger()
 
 
 class KnownManagers:
-    """API addresses and quorum members as last heard; kept in one file of the node's."""
+    """The last known API addresses and Raft members, stored in the state directory."""
 
     def __init__(self, disk: Disk, state_dir: Path) -> None:
         self._disk = disk
@@ -29,10 +29,10 @@ class KnownManagers:
         self._met: list[str] = []
 
     def api_addresses(self) -> list[str]:
-        """Return the managers' API addresses, the last known leader's first.
+        """Return the managers' API addresses, starting with the last known leader.
 
-        Gossip's word on the leader is the newest; its other managers come last, for a node that
-        has missed all changes among those it was told of.
+        Gossip has the most recent information on the leader. Other managers seen by gossip come
+        last, as a fallback in case all stored addresses are out of date.
         """
         return list(dict.fromkeys([*self._leader, *self._read().api_addresses, *self._met]))
 
@@ -45,17 +45,17 @@ class KnownManagers:
         return list(dict.fromkeys(map(host_of, self.api_addresses())))
 
     def cluster_addresses(self, own_port: int) -> list[str]:
-        """Return where the managers may serve the join protocol.
+        """Return the addresses at which the managers may serve the join protocol.
 
-        Agents are only told API addresses. So the ports are those seen when this node joined;
-        without any, this node's own cluster port and the default one.
+        Agents receive only API addresses. So the ports are those seen when this node joined or, if
+        there are none, this node's own cluster port and the default port.
         """
         seen = [int(address.rpartition(":")[2]) for address in self.members().values()]
         ports = dict.fromkeys(seen or [own_port, CLUSTER_PORT])
         return [join_address(host, port) for port in ports for host in self.hosts()]
 
     def joined(self, address: str, response: JoinResponse) -> None:
-        """Remember the managers in the answer to a join through the cluster port at `address`."""
+        """Store the managers in the response to a join through the cluster port at `address`."""
         members = {one.node_id: one.raft_address for one in response.members}
         self.replace(response.api_addresses, {**members, JOINED_THROUGH: address})
 
@@ -70,7 +70,7 @@ class KnownManagers:
         self._disk.replace(self._path, record.SerializeToString(deterministic=True))
 
     def met(self, picture: GossipPicture) -> None:
-        """Take the managers that gossip sees alive for known ones; kept in memory alone."""
+        """Record the managers that gossip reports as alive, in memory only."""
         alive = {
             node_id: one.member
             for node_id, one in picture.members.items()
@@ -80,10 +80,10 @@ class KnownManagers:
         leaders = {one.leader_id for one in alive.values() if one.term == term}
         managers = {node_id: one for node_id, one in alive.items() if one.api_address}
         self._met = [one.api_address for one in managers.values()]
-        self._leader = [managers[one].api_address for one in leaders if one in managers][:1]
+        self._leader = [managers[key].api_address for key in leaders if key in managers][:1]
 
     def heard(self, api_addresses: Sequence[str]) -> None:
-        """Remember new API addresses; nothing is written when they are the known ones."""
+        """Store new API addresses. Nothing is written if they are unchanged."""
         known = self._read()
         if api_addresses and list(known.api_addresses) != list(api_addresses):
             members = {one.node_id: one.raft_address for one in known.members}

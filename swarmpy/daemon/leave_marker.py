@@ -1,7 +1,7 @@
-"""Tells a daemon that is about to be stopped that its node leaves the swarm for good.
+"""A marker file that signals to a stopping daemon that its node is leaving the swarm.
 
-A daemon that is stopped for another reason, such as a new version, says no good-bye: its tasks run
-on, and others go on leading to them.
+A daemon that stops for another reason, such as an upgrade, sends no leave message: its tasks keep
+running, and other nodes keep routing to them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ NAME: Final = "leaving"
 
 
 class Farewell:
-    """A file in the node's directory, which is removed with it."""
+    """A file in the state directory, which is removed along with the directory."""
 
     def __init__(self, disk: Disk, state_dir: Path) -> None:
         self._disk = disk
@@ -23,7 +23,7 @@ class Farewell:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether others shall be told."""
+        """Whether the daemon should broadcast a leave message."""
         try:
             self._disk.read(self._path)
         except OSError:
@@ -31,9 +31,9 @@ class Farewell:
         return True
 
     def want(self) -> None:
-        """Let the daemon say good-bye when it is stopped. Raises OSError."""
+        """Make the daemon broadcast a leave message when it stops. Raises OSError."""
         self._disk.replace(self._path, b"")
 
     def forget(self) -> None:
-        """A daemon starts: whoever wanted it to leave has given up."""
+        """Remove the marker. A starting daemon calls this, because the leave was abandoned."""
         self._disk.remove(self._path)

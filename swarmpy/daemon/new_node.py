@@ -1,4 +1,4 @@
-"""Makes a node's state directory: an empty place, an identity, keys; all of it or nothing."""
+"""Creates a node's state directory, identity and keys, and rolls back on failure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FIRST_CERTIFICATE_TTL_S = 90 * 86400.0
 
 @dataclass(frozen=True, slots=True)
 class NewKeys:
-    """What a new node's files are closed with."""
+    """The keys that encrypt a new node's files."""
 
     key: bytes = field(repr=False)
     seal: Seal
@@ -36,16 +36,16 @@ class NewKeys:
 
 
 def check_place(settings: Settings, disk: Disk) -> None:
-    """Return when nothing stands in the way of a new node; nothing is changed."""
+    """Check that a new node can be created here, without changing anything."""
     if is_member(settings.state_dir):
         raise WrongState(
-            f"this machine is in a swarm already: {settings.state_dir}",
-            remedy="swarmpy leave first, or give another --state-dir",
+            f"this host is already in a swarm (state directory {settings.state_dir})",
+            remedy="run swarmpy leave first, or use another --state-dir",
         )
     if disk.list_dir(settings.state_dir) and not holds_only_volumes(settings.state_dir):
         raise WrongState(
-            f"{settings.state_dir} is not empty, and a node that leaves removes its directory",
-            remedy="give a --state-dir that is new or empty",
+            f"{settings.state_dir} is not empty, and swarmpy leave would delete its contents",
+            remedy="use a new or empty --state-dir",
         )
     kinds = [(port, socket.SOCK_STREAM) for port in settings.tcp_ports]
     for port, kind in (*kinds, (settings.gossip_port, socket.SOCK_DGRAM)):
@@ -62,8 +62,8 @@ def check_place(settings: Settings, disk: Disk) -> None:
                     why = f"it is in use by {holder}"
                 raise WrongState(
                     f"cannot listen on {settings.listen_address}:{port}: {why}",
-                    remedy="stop what uses it, or choose others: --cluster-port, "
-                    "--api-port, --gossip-port",
+                    remedy="stop the program that uses the port, or change --cluster-port, "
+                    "--api-port or --gossip-port",
                 ) from None
     check_engine(settings)
     if settings.data_plane != "auto":
@@ -73,7 +73,7 @@ def check_place(settings: Settings, disk: Disk) -> None:
 def first_identity(
     authority: Authority, cluster_id: str, node_id: str, now_s: float
 ) -> NodeIdentity:
-    """Return a manager's identity that the swarm's own authority signed here."""
+    """Return a manager identity that is signed locally with the swarm's CA."""
     key_pem, csr_pem = new_key_and_csr()
     certificate_pem = authority.sign(
         csr_pem,
@@ -93,7 +93,7 @@ def new_keys(
     source: AnySource,
     undo: contextlib.ExitStack,
 ) -> NewKeys:
-    """Make the node's key and its key file."""
+    """Create the node key and the key file."""
     rng = random.SystemRandom()
     made = source.make(rng)
     undo.callback(source.forget)
@@ -104,9 +104,7 @@ def new_keys(
 
 @contextlib.contextmanager
 def all_or_nothing(settings: Settings, disk: Disk) -> Iterator[contextlib.ExitStack]:
-    """Make the state directory for the block. When it fails, undo that, and what it adds to the
-    stack.
-    """
+    """Create the state directory. If the block fails, remove it and run the yielded undo stack."""
     with contextlib.ExitStack() as undo:
         undo.callback(remove_state, settings.state_dir)
         with _writing(settings):
@@ -117,11 +115,11 @@ def all_or_nothing(settings: Settings, disk: Disk) -> Iterator[contextlib.ExitSt
 
 @contextlib.contextmanager
 def _writing(settings: Settings) -> Iterator[None]:
-    """Say in words that the state directory cannot be written. Raises WrongState, StorageFull."""
+    """Convert an OSError from writing the state directory into WrongState or StorageFull."""
     try:
         yield
     except OSError as error:
         words = f"cannot write {settings.state_dir}: {error.strerror}"
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-            raise StorageFull(words, remedy="make room there, then repeat") from error
-        raise WrongState(words, remedy="give another --state-dir, or run as root") from error
+            raise StorageFull(words, remedy="free some disk space, then try again") from error
+        raise WrongState(words, remedy="use another --state-dir, or run as root") from error

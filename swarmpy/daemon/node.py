@@ -1,4 +1,4 @@
-"""One running node: its agent for as long as it lives, and the part that its role asks for."""
+"""A running node: the agent, gossip, and the components of its current role."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ STOP_GRACE_S = 0.5
 
 
 class Node:
-    """Built from a state directory that `bootstrap` prepared; `run` lasts until cancelled."""
+    """Built from a state directory that `bootstrap` prepared. `run` lasts until cancelled."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -56,11 +56,11 @@ class Node:
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
         self._renewal: Renewal
-        """Set once the node's key has opened its TLS key."""
+        """Set once the TLS key has been decrypted."""
         self._status = NodeStatus(self._clock, [])
         self._role_changed = asyncio.Event()
         self._gossip: GossipPart | None = None
-        """Since the node's keys are open."""
+        """Set once the node is unlocked."""
         self._key_files = KeyFiles(
             self._disk,
             settings.state_dir,
@@ -102,7 +102,7 @@ class Node:
         data_plane, choice = await asyncio.to_thread(
             open_data_plane, settings, self._disk, self._clock, rng
         )
-        log.info("data_plane_chosen", data_plane=choice.name, why=choice.why)
+        log.info("data_plane_selected", data_plane=choice.name, reason=choice.why)
         overlay = await asyncio.to_thread(make_overlay, settings, node_id, self._clock)
         self._gossip = gossip = GossipPart(
             settings, lambda: self._identity, self._disk, self._clock, self._known, seal
@@ -157,12 +157,12 @@ class Node:
             await runtime.close()
 
     def _name_server(self) -> NamesThread | None:
-        """Return what answers the node's containers; processes ask whom their machine asks."""
+        """Return the DNS server for containers. Plain processes use the host's resolver instead."""
         if self._settings.runtime == "process":
             return None
         return NamesThread(DnsServer(self._identity.cluster_id, self._clock, random.SystemRandom()))
 
-    # What the agent asks and tells
+    # Callbacks for the agent
 
     def _manager_addresses(self) -> list[str]:
         own = [self._settings.api_address] if self._is_manager() else []
@@ -179,7 +179,7 @@ class Node:
         self._known.heard(api_addresses)
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
-        """Get the certificate of another role, and play it."""
+        """Renew the certificate if the assigned role has changed, which switches the role."""
         if role != self._identity.role:
             await self._renewal.renew()
 
@@ -193,10 +193,10 @@ class Node:
     # Keys
 
     async def _open_node(self) -> tuple[bytes, Seal]:
-        """Return the node's key and what its files are sealed with; wait where it is missing.
+        """Return the node key and the cipher for the node's files. Wait for an unlock if needed.
 
         Raises:
-            SwarmPyError: the key that should be there cannot be used.
+            SwarmPyError: the key source is broken, or its key is wrong.
         """
         files = self._key_files
         ring, source = files.node_ring(), files.source()
@@ -206,8 +206,8 @@ class Node:
                 return key, Seal(ring.open(key), ring.label.node_id, files.rng)
             except PermissionDenied as error:
                 raise PermissionDenied(
-                    f"this key is not the one of this node ({source.name})",
-                    remedy="give the key or passphrase that the node was made with",
+                    f"wrong key for this node (key source: {source.name})",
+                    remedy="use the key or passphrase that the node was created with",
                 ) from error
 
         def open_typed(text: str) -> tuple[bytes, Seal]:
@@ -242,15 +242,15 @@ class Node:
         stored = StoredIdentity.load(self._disk, state_dir)
         if stored is None:
             raise WrongState(
-                f"{state_dir} holds no certificate", remedy="swarmpy init or swarmpy join"
+                f"{state_dir} contains no certificate", remedy="swarmpy init or swarmpy join"
             )
         return stored
 
     async def _open_raft(self, node_key: bytes) -> RaftKeys:
-        """Return the keys of the log; while autolock is on, wait for who knows the unlock key.
+        """Return the keys of the Raft log. With autolock enabled, wait for the unlock key.
 
         Raises:
-            StorageCorrupt: there is a log, and no keys for it.
+            StorageCorrupt: there is a log but no key file.
         """
         files = self._key_files
         ring = files.raft_ring()
@@ -258,7 +258,7 @@ class Node:
             if self._disk.list_dir(self._settings.raft_dir / "log"):
                 raise StorageCorrupt(
                     "raft-keys.pb is missing: without it this manager's log cannot be read",
-                    remedy="restore it, or take this node out of the swarm and join it anew",
+                    remedy="restore it, or remove this node from the swarm and join it again",
                 )
             return files.create_raft(node_key)
         if not ring.label.is_autolocked:
@@ -273,7 +273,7 @@ class Node:
     # Roles
 
     async def _play_roles(self, node_key: bytes, seal: Seal, gossip: GossipPart) -> None:
-        """Run the part of the role that the certificate says, whenever that changes."""
+        """Run the role named in the certificate, and switch whenever that changes."""
         while True:
             self._role_changed.clear()
             part = (
@@ -287,8 +287,8 @@ class Node:
                 playing.cancel()
 
     async def _manage(self, node_key: bytes, seal: Seal, gossip: GossipPart) -> None:
-        """Be a manager until cancelled, as soon as the keys are open."""
-        from swarmpy.daemon.roles.manager import ManagerPart  # noqa: PLC0415  workers do without
+        """Wait for the Raft keys, then run the manager until cancelled."""
+        from swarmpy.daemon.roles.manager import ManagerPart  # noqa: PLC0415  managers only
 
         keys = await self._open_raft(node_key)
         await self._wait_for_listen_address()
@@ -335,7 +335,7 @@ class Node:
             await local.stop(STOP_GRACE_S)
 
     def _worker_part(self) -> WorkerPart:
-        # A log of an earlier time as a manager must not vote again.
+        # A Raft log left over from an earlier time as a manager must never be used to vote again.
         shutil.rmtree(self._settings.raft_dir, ignore_errors=True)
         self._key_files.forget_raft()
         return WorkerPart(self._settings.socket_path, self._known, self._status)

@@ -79,7 +79,7 @@ def _identity_of(settings: Settings) -> StoredIdentity:
     identity = StoredIdentity.load(LocalDisk(), settings.state_dir)
     if identity is None:
         raise WrongState(
-            f"{settings.state_dir} holds no certificate",
+            f"{settings.state_dir} contains no certificate",
             remedy="swarmpy leave --force, then join again with a new token",
         )
     return identity
@@ -88,8 +88,8 @@ def _identity_of(settings: Settings) -> StoredIdentity:
 def rejoin(settings: Settings, address: str, token: str, ask: Ask) -> NodeIdentity:
     """`swarmpy rejoin`: store a new certificate from the manager at `address`, and return it.
 
-    A running daemon whose certificate is invalid picks up the new one by itself. `ask` is called
-    if the node's key, which seals the TLS key, has to be typed.
+    A running daemon whose certificate is invalid picks up the new one by itself. `prompt` is called
+    if the user has to enter the node key, which encrypts the TLS key.
 
     Raises:
         SwarmPyError: as `join_client.rejoin`; nothing has changed.

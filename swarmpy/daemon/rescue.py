@@ -1,9 +1,9 @@
-"""Makes one manager a whole swarm again: out of a backup, or when most managers are lost.
+"""Disaster recovery: builds a single-manager swarm from a backup or after the loss of quorum.
 
-Both end in one transaction: managers that are not here any more are forgotten, and their ids kept
-in `removed_node_ids`. Their certificates are good for nothing then, so one that comes back with
-its old log cannot mix two histories; it has to leave and to join anew. Workers stay as they are:
-they find this manager if it is where they look for one.
+Both end in one transaction that deletes the other managers and records their ids in
+`removed_node_ids`. That revokes their certificates, so a manager that returns with its old log
+cannot mix two histories; it has to leave and join again. Workers are kept, and reconnect if this
+manager has an address that they know.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ from swarmpy.store.transaction import Editor
 
 
 def go_on_alone(manager: ManagerAtRest) -> list[str]:
-    """`swarmpy init --force-new-cluster`: return the ids of the managers that are given up.
+    """`swarmpy init --force-new-cluster`: return the ids of the managers that were removed.
 
     Raises:
-        WrongState: the daemon runs, or this node is no member of the quorum.
-        StorageCorrupt: the log cannot be trusted.
-        OSError: the disk fails.
+        WrongState: the daemon is running, or this node is not a Raft member.
+        StorageCorrupt: the log is damaged.
+        OSError: a disk operation failed.
     """
     with claimed(manager.settings.state_dir):
         return _go_on_alone(manager)
@@ -61,8 +61,8 @@ def _go_on_alone(manager: ManagerAtRest) -> list[str]:
     node_id, address = manager.identity.node_id, manager.settings.raft_address
     if node_id not in members:
         raise WrongState(
-            "this manager was no member of the quorum yet",
-            remedy="force the new cluster on one that was",
+            "this manager never joined the Raft quorum",
+            remedy="run --force-new-cluster on a manager that was a member of the quorum",
         )
     lost = sorted(set(members) - {node_id})
     tx = Editor(store.view)
@@ -75,13 +75,13 @@ def _go_on_alone(manager: ManagerAtRest) -> list[str]:
 def prepare_restored(
     settings: Settings, content: BackupContent, wish: KeyWish = NO_WISH
 ) -> Prepared:
-    """`swarmpy restore`: make this machine the only manager of the swarm in a backup.
+    """`swarmpy restore`: prepare this host as the only manager of the swarm in a backup.
 
     Raises:
         WrongState, EngineUnavailable, InvalidInput: as `bootstrap.prepare_first`.
     """
     settings = with_local_addresses(settings.checked())
-    chosen(wish, "anybody", settings.state_dir)  # what cannot be granted leaves nothing behind
+    chosen(wish, "placeholder", settings.state_dir)  # validate it before writing anything
     disk = LocalDisk()
     check_place(settings, disk)
     rng, clock = random.SystemRandom(), SystemClock()
@@ -105,7 +105,7 @@ def prepare_restored(
 
 
 def _begun_by(settings: Settings, node_id: str, store: Store, content: BackupContent) -> Snapshot:
-    """Return the first snapshot of the new swarm: the old one's state, with this manager only."""
+    """Return the first snapshot of the restored swarm, with this node as its only manager."""
     tx = Editor(store.view)
     managers = [
         node.id
@@ -117,7 +117,7 @@ def _begun_by(settings: Settings, node_id: str, store: Store, content: BackupCon
         if node.id not in managers:
             with tx.nodes.edit(node.id) as kept:
                 kept.status.state = NODE_STATE_UNKNOWN
-                kept.status.message = "not heard of since the swarm was restored"
+                kept.status.message = "no heartbeat since the swarm was restored"
     tx.nodes.create(_this_node(settings, node_id))
     index = content.index + 1
     store.apply(index, _entry(tx))
@@ -131,7 +131,7 @@ def _this_node(settings: Settings, node_id: str) -> Node:
         spec=NodeSpec(role=NODE_ROLE_MANAGER, availability=AVAILABILITY_ACTIVE),
         status=NodeStatus(
             state=NODE_STATE_UNKNOWN,
-            message="its agent has not called yet",
+            message="the agent has not connected yet",
             address=settings.advertise_address,
         ),
         role=NODE_ROLE_MANAGER,
@@ -140,7 +140,7 @@ def _this_node(settings: Settings, node_id: str) -> Node:
 
 
 def _forget(tx: Editor, node_ids: Iterable[str]) -> None:
-    """Remove nodes, and remember that they were."""
+    """Delete nodes and record them as removed."""
     with tx.clusters.edit(tx.view.cluster.id) as cluster:
         for node_id in node_ids:
             if tx.nodes.find(node_id) is not None:

@@ -1,4 +1,4 @@
-"""What one node is told when it is made, and where it keeps it."""
+"""A node's local settings, their validation, and their storage in `node.json`."""
 
 from __future__ import annotations
 
@@ -20,31 +20,30 @@ from swarmpy.interfaces import Disk
 from swarmpy.rpc.address import SOCKET_PATH_MAX_BYTES, join_address
 
 CLUSTER_PORT = 2377
-"""Raft and joining, over TLS."""
+"""Raft and the join protocol, over TLS."""
 GOSSIP_PORT = 7947
-"""Between all nodes, UDP and TCP. Docker Swarm's own is one less."""
+"""UDP and TCP between all nodes. Docker Swarm uses 7946."""
 DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
-"""Characters: names of services and tasks come before it."""
+"""The maximum length, which leaves room for service and task names in front of the domain."""
 NEEDED_PORTS = ("cluster_port", "api_port", "gossip_port")
 OTHER_PORTS = ("http_port", "https_port", "metrics_port", "kubernetes_port")
 RUNTIMES = ("auto", "docker", "process")
 DATA_PLANES = ("auto", "nftables", "ipvs", "mesh")
 IPVS_SCHEDULERS = ("wrr", "rr", "wlc", "lc", "sh", "mh")
-"""In turn, who has the fewest connections, both with weights and without, and by the client's
-address in two ways."""
+"""Round robin and least connections, each with and without weights; source and Maglev hashing."""
 
 
 def default_state_dir() -> Path:
-    """Return /var/lib/swarmpy for root, else a directory of the user's."""
+    """Return /var/lib/swarmpy for root, and a per-user directory otherwise."""
     if os.geteuid() == 0:
         return Path("/var/lib/swarmpy")
     return default_socket(os.environ, root=False).parent
 
 
 def socket_path_of(state_dir: Path) -> Path:
-    """Return where the CLI speaks with the node that lives in `state_dir`."""
+    """Return the path of the local socket of the node in `state_dir`."""
     if state_dir == default_state_dir():
         return default_socket(os.environ, root=os.geteuid() == 0)
     return state_dir / "swarmpy.sock"
@@ -62,43 +61,46 @@ def default_address() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """One node's own settings. The swarm's settings are in its Cluster object."""
+    """One node's settings. Cluster-wide settings are in the Cluster object.
+
+    The field names are the keys of `node.json` and must not change.
+    """
 
     state_dir: Path
     advertise_address: str
-    """Host that the other nodes reach this one by."""
-    listen_address: str = "0.0.0.0"  # noqa: S104  every listener asks for a certificate
+    """The IP address at which other nodes reach this node."""
+    listen_address: str = "0.0.0.0"  # noqa: S104  all listeners require a certificate
     cluster_port: int = CLUSTER_PORT
     api_port: int = API_PORT
     gossip_port: int = GOSSIP_PORT
     runtime: str = "auto"
-    """auto takes the Docker Engine and refuses to start without one."""
+    """With "auto", the node uses the Docker Engine and does not start without one."""
     docker_host: str | None = None
     data_address: str = ""
-    """Where other nodes send the frames of overlay networks; empty is `advertise_address`."""
+    """The address for overlay network traffic. Defaults to `advertise_address`."""
     published_address: str = ""
-    """Where published ports and HTTP answer; empty is `listen_address`."""
+    """The address for published ports and HTTP ingress. Defaults to `listen_address`."""
     data_plane: str = "auto"
-    """What carries service traffic: see daemon/roles/data_plane.py for what auto takes."""
+    """The data plane for service traffic. See roles/data_plane.py for what "auto" selects."""
     ipvs_scheduler: str = "wrr"
-    """Which task gets a connection where IPVS carries it."""
+    """The load-balancing algorithm of the IPVS data plane."""
     http_port: int = 80
-    """Where HTTP requests are routed once there are routes; 0: nowhere."""
+    """The HTTP ingress port, opened once there are routes; 0 disables it."""
     https_port: int = 443
     proxy_protocol_from: list[str] = field(default_factory=list)
-    """Ranges of addresses of the load balancers before these two ports."""
+    """The address ranges of load balancers that use the PROXY protocol on these two ports."""
     metrics_port: int = 0
-    """Where Prometheus is answered, on 127.0.0.1; 0: nowhere."""
+    """The Prometheus metrics port on 127.0.0.1; 0 disables it."""
     kubernetes_port: int = 6443
-    """Where a manager answers Kubernetes' API; 0: nowhere."""
+    """The Kubernetes API port of a manager; 0 disables it."""
     hostname: str = ""
-    """What the node calls itself; empty is what the machine does."""
+    """The node's name. Defaults to the hostname of the host."""
     generic_resources: dict[str, int] = field(default_factory=dict)
-    """What the node has that no engine counts: {"gpu": 2}. Tasks reserve them."""
+    """Resources that the engine does not report, such as {"gpu": 2}. Tasks can reserve them."""
     cluster_domain: str = DOMAIN
-    """What full names of services end with. The same on every node."""
+    """The DNS suffix of service names. It must be the same on all nodes."""
     socket_path: Path = Path("/run/swarmpy/swarmpy.sock")
-    """`socket_path_of(state_dir)`, unless somebody wants it elsewhere."""
+    """`socket_path_of(state_dir)`, unless the user has overridden it."""
     local_addresses: list[str] | None = None
     """Which of the addresses above were seen on this host; None if that was never recorded."""
     address_change_pending: bool = False
@@ -106,13 +108,13 @@ class Settings:
 
     @property
     def published_on(self) -> str:
-        """The one address that published ports and HTTP answer on; empty: every one there is."""
+        """The address for published ports and HTTP ingress, or "" for all addresses."""
         address = ipaddress.ip_address(self.published_address or self.listen_address)
         return "" if address.is_unspecified else str(address)
 
     @property
     def raft_dir(self) -> Path:
-        """Where a manager keeps its log."""
+        """The directory of a manager's Raft log."""
         return self.state_dir / "raft"
 
     @property
@@ -133,10 +135,10 @@ class Settings:
         return self.cluster_port, self.api_port, self.gossip_port
 
     def checked(self) -> Settings:
-        """Return these settings with paths made absolute.
+        """Validate the settings and return them with absolute paths.
 
         Raises:
-            InvalidInput: naming the setting, what was expected and what to do.
+            InvalidInput: a setting is invalid.
         """
         _check_address("advertise_address", self.advertise_address)
         _check_address("listen_address", self.listen_address)
@@ -150,16 +152,16 @@ class Settings:
             ("ipvs_scheduler", IPVS_SCHEDULERS),
         ):
             if (value := getattr(self, name)) not in known:
-                raise InvalidInput(f"{name} {value!r}: expected one of {', '.join(known)}")
-        Ranges(self.proxy_protocol_from)  # raises for what is no range
+                raise InvalidInput(f"invalid {name} {value!r}: expected one of {', '.join(known)}")
+        Ranges(self.proxy_protocol_from)  # raises for an invalid range
         _check_generic(self.generic_resources)
         _check_domain(self.cluster_domain)
         socket_path = self.socket_path.absolute()
         if len(os.fsencode(socket_path)) > SOCKET_PATH_MAX_BYTES:
             raise InvalidInput(
                 f"socket_path {socket_path}: expected at most {SOCKET_PATH_MAX_BYTES} bytes, "
-                "which is all that a Unix socket takes",
-                remedy="give a shorter --state-dir, or another --socket",
+                "the limit for a Unix socket path",
+                remedy="use a shorter --state-dir, or another --socket",
             )
         return replace(self, state_dir=self.state_dir.absolute(), socket_path=socket_path)
 
@@ -170,10 +172,10 @@ def _check_ports(settings: Settings) -> None:
         port: int = getattr(settings, name)
         least = 1 if name in NEEDED_PORTS else 0
         if not least <= port <= 65535:
-            raise InvalidInput(f"{name} {port}: expected a number from {least} to 65535")
+            raise InvalidInput(f"invalid {name} {port}: expected a number from {least} to 65535")
         if port and port in used:
             raise InvalidInput(
-                f"{used[port]} and {name} are both {port}", remedy="give them different numbers"
+                f"{used[port]} and {name} are both {port}", remedy="use a different port for each"
             )
         used[port] = name
 
@@ -183,19 +185,20 @@ def _check_address(name: str, text: str) -> None:
         address = ipaddress.ip_address(text)
     except ValueError:
         raise InvalidInput(
-            f"{name} {text!r}: expected an IP address", remedy="for example 192.168.1.10"
+            f"invalid {name} {text!r}: expected an IP address", remedy="for example 192.168.1.10"
         ) from None
     if name in {"advertise_address", "data_address"} and address.is_unspecified:
         raise InvalidInput(
             f"{name} {text}: other nodes cannot reach this address",
-            remedy="give the address that they see",
+            remedy="use the address at which other nodes reach this host",
         )
 
 
 def _check_domain(domain: str) -> None:
     if not DOMAIN_NAME.fullmatch(domain) or len(domain) > DOMAIN_MAX:
         raise InvalidInput(
-            f"cluster_domain {domain!r}: expected labels of letters, digits and '-', with dots",
+            f"invalid cluster_domain {domain!r}: expected labels of letters, digits and '-', "
+            "separated by dots",
             remedy="for example cluster.local",
         )
 
@@ -204,7 +207,8 @@ def _check_generic(resources: dict[str, int]) -> None:
     for kind, count in resources.items():
         if not NAME.fullmatch(kind) or not 1 <= count <= GENERIC_MAX:
             raise InvalidInput(
-                f"generic resource {kind!r}={count}: expected a name and 1 to {GENERIC_MAX}",
+                f"invalid generic resource {kind!r}={count}: "
+                f"expected a name and a count from 1 to {GENERIC_MAX}",
                 remedy="for example gpu=2",
             )
 
@@ -214,7 +218,7 @@ def settings_file(state_dir: Path) -> Path:
 
 
 def is_member(state_dir: Path) -> bool:
-    """Tell whether a node lives in this directory already."""
+    """Return whether this directory contains a node."""
     return settings_file(state_dir).exists()
 
 
@@ -224,11 +228,11 @@ def save(settings: Settings, disk: Disk) -> None:
 
 
 def load(state_dir: Path, disk: Disk) -> Settings:
-    """Return what `save` wrote.
+    """Load the settings that `save` wrote.
 
     Raises:
-        WrongState: no node lives here.
-        StorageCorrupt: the file is not what `save` writes.
+        WrongState: the directory contains no node.
+        StorageCorrupt: the file is damaged.
     """
     path = settings_file(state_dir)
     try:
@@ -240,7 +244,7 @@ def load(state_dir: Path, disk: Disk) -> Settings:
         return Settings(**values).checked()
     except FileNotFoundError:
         raise WrongState(
-            f"no node lives in {state_dir}", remedy="swarmpy init, or swarmpy join"
+            f"no node found in {state_dir}", remedy="swarmpy init, or swarmpy join"
         ) from None
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise StorageCorrupt(f"{path}: {error}", remedy="restore it from a backup") from error

@@ -1,6 +1,6 @@
 """Keeps the process runtime's volumes when the rest of a state directory is removed.
 
-They are the user's data, like an engine's volumes, and are reattached when the machine rejoins.
+They are the user's data, like an engine's volumes, and are reattached when the host rejoins.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Keeps a node's process running where systemd does not: starts it again when it dies.
+"""Restarts a node's daemon when it crashes, on hosts without systemd.
 
-A program of its own, which never imports gRPC: `python -m swarmpy.daemon.supervise STATE_DIR`.
-It writes its pid to STATE_DIR/daemon.pid and ends when the node ends on purpose (exit code 0,
-or 2 for settings that will not get better), or on SIGTERM, which it hands on.
+It is a separate program that never imports gRPC: `python -m swarmpy.daemon.supervise STATE_DIR`. It
+writes its pid to STATE_DIR/daemon.pid. It exits when the daemon exits with code 0 or 2 (invalid
+settings), and on SIGTERM, which it forwards.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from types import FrameType
 FIRST_DELAY_S = 0.2
 LONGEST_DELAY_S = 10.0
 STEADY_S = 60.0
-"""A node that ran this long starts again without delay."""
+"""After the daemon has run this long, the restart backoff is reset."""
 FINAL_CODES = (0, 2)
 
 
@@ -31,7 +31,7 @@ def log_file(state_dir: Path) -> Path:
 
 
 class Supervisor:
-    """One child at a time, until it ends on purpose or we are told to stop."""
+    """Restarts one child process until it exits with a final code or a signal arrives."""
 
     def __init__(self, argv: list[str]) -> None:
         self._argv = argv

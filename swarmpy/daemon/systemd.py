@@ -1,4 +1,4 @@
-"""Lets systemd keep a node's daemon running, where systemd runs."""
+"""Runs a node's daemon as a systemd service."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ UNIT = Path("/etc/systemd/system/swarmpy.service")
 
 
 def runs() -> bool:
-    """Tell whether this is a machine whose services systemd keeps, and we may add one."""
+    """Return whether this host runs systemd and this process may install a unit."""
     return Path("/run/systemd/system").is_dir() and os.geteuid() == 0
 
 
 def unit(settings: Settings) -> str:
-    """Return the unit file. A stopped daemon leaves containers running: KillMode=process."""
+    """Return the unit file. KillMode=process keeps containers running when the daemon stops."""
     credential = ""
     if systemd_credential.was_made():
         credential = (
@@ -60,7 +60,7 @@ def stop() -> None:
 
 
 def remove() -> None:
-    """Stop the daemon for good."""
+    """Stop the daemon and remove its unit."""
     if UNIT.exists():
         _systemctl("disable", "--now", UNIT.name)
         UNIT.unlink()

@@ -1,6 +1,6 @@
 """Stops and removes everything that a node runs: `python -m swarmpy.daemon.wipe STATE_DIR`.
 
-A program of its own, so that whoever leaves a swarm need not load an engine's client.
+It is a separate program, so that `swarmpy leave` does not have to import an engine client.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from swarmpy.security.node_key import find_seal
 
 
 async def wipe(state_dir: Path) -> None:
-    """Raises SwarmPyError when the engine does not answer, or kernel rules cannot be removed."""
+    """Raises SwarmPyError if the engine is unreachable or the kernel rules cannot be removed."""
     disk = LocalDisk()
     settings = load(state_dir, disk)
     identity = StoredIdentity.load(disk, state_dir)

@@ -1,1 +1,1 @@
-"""Gossip's own process: sockets, keys, and the daemon's end of it."""
+"""The gossip process, with its sockets and encryption, and the daemon's client for it."""

@@ -1,4 +1,4 @@
-"""`python -m swarmpy.gossip FD`: the gossip process, on an open socket. See process.py."""
+"""Entry point of the gossip process: `python -m swarmpy.gossip FD`. See process.py."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from swarmpy.linux import drop_privileges
 
 
 def main() -> None:
-    # A terminal's Ctrl-C and systemd's stop reach all of a unit: the daemon decides when this ends.
+    # Ctrl-C and `systemctl stop` may signal this process too, but only the daemon should stop it.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
     end = socket.socket(fileno=int(sys.argv[1]))
     end.setblocking(False)
-    gc.freeze()  # what was imported stays: looking at it again and again only costs
+    gc.freeze()  # imported objects live forever, so exclude them from garbage collection
     asyncio.run(run(end, on_bound=drop_privileges))
 
 

@@ -1,4 +1,4 @@
-"""Numbers the lives of a node's gossip, so that each is later than all before."""
+"""Assigns each start of a node's gossip process a higher epoch than all earlier starts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from swarmpy.interfaces import Clock, Disk
 
 
 class EpochFile:
-    """The clock, but never less than what was written: clocks are set back."""
+    """Derives epochs from the clock, and stores the last one in case the clock is set back."""
 
     def __init__(self, disk: Disk, path: Path, clock: Clock) -> None:
         self._disk = disk
@@ -16,13 +16,13 @@ class EpochFile:
         self._clock = clock
 
     def next(self) -> int:
-        """Return the epoch of a life that begins now, in seconds since 1970 or more."""
+        """Store and return a new epoch: the Unix time in seconds, or the last epoch plus one."""
         epoch = max(int(self._clock.now()), self._last() + 1)
         self._disk.replace(self._path, str(epoch).encode())
         return epoch
 
     def _last(self) -> int:
-        """A file that cannot be read is as good as none: the clock alone will do then."""
+        """Return the stored epoch, or 0 if the file is missing or invalid."""
         try:
             text = self._disk.read(self._path)
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Accepts streams: few at once, and with TLS before anything is read."""
+"""Accepts a limited number of gossip streams and completes the TLS handshake before reading."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarmpy.rpc.dial import HANG_UP_TIMEOUT_S, hang_up
 from swarmpy.task_group import TaskGroup
 
 SERVED_MAX: Final = 64
-"""Streams at once; more are closed before any cryptography is done for them."""
+"""Limit on concurrent streams. Further connections are closed before the TLS handshake."""
 HANDSHAKE_S: Final = 3.0
 ACCEPT_PAUSE_S: Final = 0.1
 
@@ -22,10 +22,10 @@ Handler: TypeAlias = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awai
 
 
 class Listener:
-    """Bound from the start; `run` in a task of its owner's TaskGroup."""
+    """A TCP listener that binds when created. Call `run` in a task of the owner's TaskGroup."""
 
     def __init__(self, address: str) -> None:
-        """Bind to host:port. Raises WrongState: it is taken, or not this machine's."""
+        """Bind to host:port. Raises WrongState if the address is in use or not on this host."""
         host, port = split_address(address)
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
@@ -35,22 +35,22 @@ class Listener:
         except OSError as error:
             raise WrongState(
                 f"cannot listen on {address}: {error.strerror}",
-                remedy="stop what uses it, or give this node another --gossip-port",
+                remedy="stop the program that uses the port, or choose another --gossip-port",
             ) from error
         self._socket.setblocking(False)
         self._served = 0
 
     async def run(self, handler: Handler, context: Callable[[], ssl.SSLContext | None]) -> None:
-        """Serve until cancelled. `context` is asked anew for each stream; None: no TLS.
+        """Serve until cancelled. `context` is called for each stream; None disables TLS.
 
-        `handler` must not raise; its stream is closed when it returns.
+        `handler` must not raise. Its stream is closed when it returns.
         """
         untaken: set[socket.socket] = set()
         try:
             async with TaskGroup() as streams:
                 await self._accept_all(streams, handler, context, untaken)
         finally:
-            for sock in untaken:  # accepted, but cancelled before their task took them
+            for sock in untaken:  # accepted, but their tasks were cancelled before they started
                 sock.close()
 
     async def _accept_all(

@@ -1,10 +1,10 @@
-"""One member on real sockets: the pure core, told of packets, frames and time, and obeyed.
+"""Connects the pure SWIM state machine to real sockets and timers.
 
-    UDP ──> Wire.open ──> Gossip.receive ─┐
-    streams ────> Gossip.receive_stream ──┼──> outbox ──> Wire.seal ──> UDP; streams
-    loop.call_at(wake_at) ──> tick ───────┘    events ──> on_events
+UDP ──> decrypt ──> Gossip.receive ───┐
+streams ────> Gossip.receive_stream ──┼──> outbox ──> encrypt ──> UDP; streams
+loop.call_at(wake_at) ──> tick ───────┘    events ──> on_events
 
-Nothing here waits for anything but the loop.
+Nothing in this module blocks the event loop.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 
 from swarmpy.gossip.listener import Listener
 from swarmpy.gossip.streams import Ending, Streams
-from swarmpy.gossip.swim import member as fingerprint
+from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.gossip.udp import UdpSocket
@@ -28,15 +28,15 @@ from swarmpy.security.tls_context import Papers
 from swarmpy.task_group import TaskGroup
 
 DIALLED_MAX: Final = 16
-"""Streams that this node opens at once; more are not opened, and the core asks again."""
+"""Limit on concurrent outgoing streams. Further requests are dropped; the state machine retries."""
 PROBE_S: Final = 2.0
 PROBES_FROM: Final = 1 << 31
-"""Numbers of pings that are ours and not the core's."""
+"""Diagnostic pings use sequence numbers from here on, apart from the state machine's own."""
 TICK_MIN_S: Final = 0.001
 
 
 class Member:
-    """Bound when made; `run` until cancelled."""
+    """One gossip member on real sockets. It binds when created; `run` lasts until cancelled."""
 
     def __init__(
         self,
@@ -46,11 +46,12 @@ class Member:
         cluster_id: str,
         make_core: Callable[[str, float], Gossip],
     ) -> None:
-        """`make_core` gets the address that was bound and the time. Without `papers` there is
-        no TLS, which is for tests on loopback alone.
+        """`create_core` is called with the bound address and the current time.
+
+        Without `credentials` TLS is disabled, which is only for tests on loopback.
 
         Raises:
-            WrongState: the address is taken, or not this machine's.
+            WrongState: the address is in use or not on this host.
         """
         self._loop = asyncio.get_running_loop()
         self._udp = UdpSocket(address)
@@ -71,15 +72,15 @@ class Member:
 
     @property
     def address(self) -> str:
-        """host:port, for datagrams and streams alike."""
+        """The bound host:port, for both datagrams and streams."""
         return self._udp.address
 
     def now(self) -> float:
-        """The core's time."""
+        """Return the time on the state machine's clock."""
         return self._loop.time()
 
     async def run(self) -> None:
-        """Take part until cancelled."""
+        """Run the protocol until cancelled."""
         try:
             async with TaskGroup() as self._tasks:
                 self._udp.open(self._on_datagram)
@@ -91,14 +92,14 @@ class Member:
             self.close()
 
     def close(self) -> None:
-        """Give the sockets back. Nothing happens when that is done already."""
+        """Close the sockets. Safe to call more than once."""
         self._tasks = None
         if self._timer is not None:
             self._timer.cancel()
         self._udp.close()
         self._listener.close()
 
-    # --- what comes in
+    # --- incoming messages
 
     def _on_datagram(self, data: bytes, source: tuple[str, int]) -> int:
         now = self.now()
@@ -128,10 +129,12 @@ class Member:
         self.core.tick(self.now())
         self.flush()
 
-    # --- what goes out
+    # --- outgoing messages
 
     def flush(self) -> None:
-        """Do what the core wants done. To be called after each call of the core."""
+        """Send the state machine's output and deliver its events. Call this after each
+        call to it.
+        """
         outbox = self.core.outbox()
         for datagram in outbox.datagrams:
             self._send(datagram.address, datagram.packet)
@@ -148,7 +151,7 @@ class Member:
             self.wire.refuse(Refusal.UNSENT)
 
     def _dial(self, address: str, frame: GossipFrame) -> None:
-        # Whoever has no keys yet would only be told what it must not know.
+        # A node that has no gossip key yet must not fetch cluster state.
         if self._tasks is None or not self.wire.has_key or len(self._dialled) >= DIALLED_MAX:
             self.wire.refuse(Refusal.UNSENT)
             return
@@ -162,7 +165,7 @@ class Member:
             self.flush()
 
     def _set_timer(self) -> None:
-        """Let `tick` come when it is due; one that comes too early does no harm."""
+        """Schedule the next `tick`. An early tick is harmless."""
         if self._tasks is None:
             return
         due = max(self.core.wake_at, self.now() + TICK_MIN_S)
@@ -172,10 +175,10 @@ class Member:
             self._timer.cancel()
         self._timer = self._loop.call_at(due, self._tick)
 
-    # --- asking one member, for people
+    # --- diagnostic probes
 
     async def probe(self, member: GossipMember) -> tuple[float | None, float | None]:
-        """Return how long a datagram and a stream take there and back; None: no answer."""
+        """Return the UDP and the TCP round-trip time in seconds; None means no response."""
         number = next(self._probe_numbers) % (1 << 32) | PROBES_FROM
         ping = GossipPing(number=number, target=fingerprint.of_node(member.node_id))
         return (
@@ -217,5 +220,5 @@ class Member:
 
 
 def known(members: Iterable[str]) -> list[GossipMember]:
-    """Return addresses as members that are nothing but addresses to ask."""
+    """Return members that have only an address, as join targets."""
     return [GossipMember(address=address) for address in members]

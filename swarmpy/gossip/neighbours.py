@@ -1,7 +1,7 @@
-"""The daemon's end of gossip: keeps a process running, and tells a new one what the last one knew.
+"""The daemon's side of gossip: supervises the gossip process and replays state after a restart.
 
-Node ── put_all, describe, ... ──> Wanted ──> pipe ──> gossip process
-<── watch, picture ────────── Seen <──── pipe <──
+Node ── put_all, describe, ... ──> DesiredState ────> pipe ──> gossip process
+     <── watch ─────────────────── MembershipCache <── pipe <──
 """
 
 from __future__ import annotations
@@ -42,27 +42,27 @@ PICTURE_EVERY_S: Final = 0.1
 RESTART_MIN_S: Final = 0.2
 RESTART_MAX_S: Final = 10.0
 STEADY_S: Final = 30.0
-"""A process that lived for so long did not die of how it was started."""
+"""After a process has run this long, the restart backoff is reset."""
 CATCH_UP_S: Final = 3.0
-"""How long the picture of the last process is shown while the new one knows less."""
+"""How long the previous process's state is served while the new one has fewer entries."""
 LEAVE_S: Final = 2.0
 PROBE_S: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a node takes part."""
+    """The identity and addresses with which a node gossips."""
 
     node_id: str
     cluster_id: str
     listen_address: str
     """host:port, for datagrams and streams."""
     address: str = ""
-    """host:port that others reach it by; empty is `listen_address`."""
+    """The advertised host:port. Defaults to `listen_address`."""
 
 
 class ProcessNeighbours:
-    """Implements `seams.Neighbours`. `run` in a task of its owner's TaskGroup."""
+    """Implements the `Neighbours` interface. Call `run` in a task of the owner's TaskGroup."""
 
     def __init__(
         self,
@@ -72,7 +72,9 @@ class ProcessNeighbours:
         clock: Clock,
         rng: random.Random,
     ) -> None:
-        """`papers` is asked at each start; call `papers_changed` when they did."""
+        """`credentials` is called at each process start. Call `reload_credentials` if
+        they change.
+        """
         self._place = place
         self._papers = papers
         self._epochs = epochs
@@ -91,7 +93,7 @@ class ProcessNeighbours:
         self._leaving = False
         self._left = asyncio.Event()
 
-    # --- seams.Neighbours: what is known
+    # --- interface: queries
 
     @property
     def picture(self) -> GossipPicture:
@@ -113,7 +115,7 @@ class ProcessNeighbours:
             await self._clock.sleep(PICTURE_EVERY_S)
             await changed.wait()
 
-    # --- seams.Neighbours: what is to be told
+    # --- interface: updates
 
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> None:
         self._send(self._wanted.put_all(endpoints))
@@ -136,14 +138,14 @@ class ProcessNeighbours:
         self._send(self._wanted.forget(node_id))
 
     def papers_changed(self) -> None:
-        """Show the new certificate on new streams."""
+        """Use the current certificate for new streams."""
         self._send([GossipOrder(papers=_papers(self._papers()))])
 
     def set_profile(self, name: str) -> None:
-        """Take part at another pace; a process that runs already is replaced.
+        """Switch to another timing profile. A running process is restarted.
 
         Raises:
-            InvalidInput: there is no such profile.
+            InvalidInput: the profile does not exist.
         """
         check_profile(name)
         if name != self._profile:
@@ -160,13 +162,13 @@ class ProcessNeighbours:
             async with asyncio.timeout(LEAVE_S):
                 await self._left.wait()
         except TimeoutError:
-            log.warning("gossip_not_left")
+            log.warning("gossip_leave_timed_out")
 
     async def probe(self, node_id: str) -> ProbeResult:
         if self._child is None:
-            raise Unavailable("this node's gossip does not run", remedy="try again in a moment")
+            raise Unavailable("gossip is not running on this node", remedy="try again in a moment")
         if node_id not in self.picture.members:
-            raise NotFound(f"gossip knows no node {node_id}", remedy="see swarmpy node ls")
+            raise NotFound(f"node {node_id} is not a gossip member", remedy="see swarmpy node ls")
         number = next(self._numbers)
         answered = self._probes[number] = asyncio.get_running_loop().create_future()
         self._send([GossipOrder(probe=GossipProbe(number=number, node_id=node_id))])
@@ -183,14 +185,14 @@ class ProcessNeighbours:
         )
 
     def _send(self, orders: Iterable[GossipOrder]) -> None:
-        for order in orders:  # drawn also when nobody listens: drawing is what remembers
+        for order in orders:  # consume it even without a process: the generator updates the state
             if self._child is not None:
                 self._child.send(order)
 
-    # --- the process
+    # --- process supervision
 
     async def run(self) -> None:
-        """Keep a gossip process running until cancelled, as soon as there are keys."""
+        """Wait for the gossip keys, then keep a gossip process running until cancelled."""
         await self._has_keys.wait()
         pause_s = RESTART_MIN_S
         while not self._leaving:
@@ -198,14 +200,14 @@ class ProcessNeighbours:
             try:
                 await self._live()
             except (OSError, asyncio.IncompleteReadError, WrongState, InvalidInput) as error:
-                log.warning("gossip_process_ended", why=str(error) or type(error).__name__)
+                log.warning("gossip_process_exited", error=str(error) or type(error).__name__)
             if self._clock.monotonic() - began > STEADY_S:
                 pause_s = RESTART_MIN_S
             await self._clock.sleep(pause_s * self._rng.uniform(0.5, 1.0))
             pause_s = min(2 * pause_s, RESTART_MAX_S)
 
     async def _live(self) -> None:
-        """Start a process and listen to it until it ends."""
+        """Start a process and read its reports until it exits."""
         async with child() as process:
             process.send(GossipOrder(start=self._start()))
             started = await process.read()
@@ -244,7 +246,7 @@ class ProcessNeighbours:
         while True:
             report = await process.read()
             if self._seen.take(report, self._clock.monotonic()):
-                if report.HasField("pulse"):  # what belongs together has come
+                if report.HasField("pulse"):  # a pulse ends a batch of reports
                     self._wake()
             elif report.HasField("probed"):
                 answered = self._probes.get(report.probed.number)
@@ -255,7 +257,7 @@ class ProcessNeighbours:
                 return
 
     def _wake(self) -> None:
-        """Let all who watch look again."""
+        """Notify all watchers."""
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 

@@ -1,7 +1,7 @@
-"""The gossip process: one member, obeying its daemon for as long as the pipe is open.
+"""The gossip process: runs one member and executes the daemon's commands until the pipe closes.
 
-It is apart from the daemon so that nothing the daemon does makes acks late, and small, for every
-node has one: it loads neither gRPC nor the store nor a container engine.
+It is separate from the daemon so that the daemon's load cannot delay acks. Every node runs one, so
+it is kept small: it does not import gRPC, the store or a container runtime.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ from swarmpy.task_group import TaskGroup
 
 REPORT_EVERY_S: Final = 0.1
 PULSE_EVERY_S: Final = 1.0
-"""How often counters are told when nothing else is."""
+"""How often the counters are checked for changes when there is nothing else to report."""
 LEAVE_S: Final = 1.0
-"""How long a good-bye is told."""
+"""How long the leave message is broadcast before the process exits."""
 PROBES_AT_ONCE: Final = 16
 
 
 async def run(end: socket.socket, on_bound: Callable[[], None] = lambda: None) -> None:
-    """Serve the daemon at the other end until it closes the socket.
+    """Serve the daemon until it closes the socket.
 
     `on_bound` is called once the ports are open, before anything is read from them.
     """
@@ -60,16 +60,16 @@ async def run(end: socket.socket, on_bound: Callable[[], None] = lambda: None) -
         on_bound()
         await process.run(reader)
     except (asyncio.IncompleteReadError, OSError):
-        return  # the daemon is gone
+        return  # the daemon has exited
     finally:
         writer.close()
 
 
 class Process:
-    """One member and the reports about it."""
+    """Runs one member and reports its state to the daemon."""
 
     def __init__(self, start: GossipStart, writer: asyncio.StreamWriter) -> None:
-        """Raises WrongState: the address is taken; InvalidInput: the keys cannot be used."""
+        """Raises WrongState if the address is in use, or InvalidInput if the keys are invalid."""
         rng = random.SystemRandom()
         wire = Wire(start.cluster_id, rng, asyncio.get_running_loop().time())
         wire.set_keys(start.keys)
@@ -80,7 +80,7 @@ class Process:
             me.CopyFrom(start.me)
             me.address = me.address or address
             me.key_id = start.keys.primary_id
-            # Whom it asks need not be secret, and SystemRandom asks the kernel each time.
+            # Peer selection need not be unpredictable, and SystemRandom costs a syscall per use.
             chance = random.Random(rng.random())  # noqa: S311
             return Gossip(me, PROFILES[start.profile or "default"], chance, now)
 
@@ -94,7 +94,7 @@ class Process:
         self._leaving = False
 
     async def run(self, reader: asyncio.StreamReader) -> None:
-        """Obey until the pipe closes, or good-bye is said."""
+        """Execute commands until the pipe closes or the node leaves."""
         pipe.put(self._writer, GossipReport(started=GossipStarted(address=self._member.address)))
         async with TaskGroup() as tasks:
             parts = [
@@ -181,7 +181,7 @@ class Process:
         self._news.set()
 
     async def _tell(self) -> None:
-        """Tell the daemon what is new, at most ten times a second, as fast as it listens."""
+        """Report changes at most ten times a second, and no faster than the daemon reads them."""
         while True:
             self._news.clear()
             for piece in self._report.pieces(self._member.now(), self._member.wire.dropped):

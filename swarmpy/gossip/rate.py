@@ -1,4 +1,4 @@
-"""Caps what one sender may cost us: a bucket of tokens that fills with time."""
+"""Token bucket rate limits for incoming gossip packets."""
 
 from __future__ import annotations
 
@@ -8,22 +8,25 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """Packets a second in the long run, and how many may come at once."""
+    """A sustained rate in packets per second, and a burst size."""
 
     per_s: float
     burst: int
 
 
 A_PEER: Final = Rate(per_s=500.0, burst=2000)
-"""A member sends about 20 packets a second when much changes. Raised: one broken or stolen node
-costs each other one more of its time."""
+"""The limit per authenticated sender. A member sends about 20 packets a second under churn. A
+higher limit lets a faulty or compromised node use more CPU time on every other node.
+"""
 STRANGERS: Final = Rate(per_s=2000.0, burst=8000)
-"""All senders together that have shown no key yet. Raised: noise costs more; lowered below the
-number of members: they take seconds to be heard after a start."""
+"""The limit shared by all senders that have not authenticated yet. A higher limit makes junk
+traffic cost more. If it is below the number of members, it takes seconds to admit them all after a
+start.
+"""
 
 
 class Bucket:
-    """Begins full."""
+    """A token bucket that starts full."""
 
     __slots__ = ("_at", "_rate", "_tokens")
 
@@ -33,7 +36,7 @@ class Bucket:
         self._at = now
 
     def take(self, now: float) -> bool:
-        """Take a token; False when there is none."""
+        """Take a token. Return False if the bucket is empty."""
         tokens = self._tokens + (now - self._at) * self._rate.per_s
         self._at = now
         self._tokens = min(tokens, float(self._rate.burst))

@@ -1,7 +1,7 @@
-"""What a gossip process has not told its daemon yet; pieces are made when the pipe has room.
+"""Tracks the changes that the gossip process has not yet reported to the daemon.
 
-Nothing is queued but names: a piece says what holds when it is made, so a daemon that lags costs
-no memory and misses nothing but what is over.
+Pending changes are coalesced by key, and reports are built only when the pipe has room. A slow
+daemon therefore causes no growing queue and misses only intermediate states.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ K = TypeVar("K")
 
 ENTRIES_A_PIECE: Final = 200
 LOOK_AGAIN_S: Final = 10.0
-"""How often all members are compared, for what no event tells: who was dropped for good."""
+"""How often all members are reported again, because no event signals that one was dropped."""
 
 
 class Report:
-    """One core's."""
+    """Builds the reports for one state machine."""
 
     def __init__(self, core: Gossip) -> None:
         self._core = core
@@ -53,7 +53,7 @@ class Report:
         self._looked_at = 0.0
 
     def heard(self, events: Iterable[Event]) -> None:
-        """Note what has changed."""
+        """Mark the members and endpoints in these events as changed."""
         for event in events:
             match event:
                 case MemberJoined(member) | MemberChanged(member) | MemberBack(member):
@@ -66,11 +66,11 @@ class Report:
                     self._endpoints[key] = None
 
     def look_at(self, node_id: str) -> None:
-        """Note that a member may have changed, or be forgotten."""
+        """Mark a member as possibly changed or removed."""
         self._members[node_id] = None
 
     def pieces(self, now: float, dropped: Mapping[str, int]) -> Iterator[GossipReport]:
-        """Make what is to be told; each piece counts as told when it is drawn."""
+        """Yield the pending reports. Changes count as reported as soon as they are yielded."""
         if now - self._looked_at > LOOK_AGAIN_S:
             self._looked_at = now
             self._members.update(dict.fromkeys([*self._told, self._core.me.node_id]))

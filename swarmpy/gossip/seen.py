@@ -1,4 +1,4 @@
-"""What a gossip process has told so far, as the picture that others are given."""
+"""The daemon's cache of the members and endpoints that the gossip process has reported."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class _Sight:
 
 @dataclass(slots=True)
 class Seen:
-    """One process's tale."""
+    """The state reported by one gossip process."""
 
     _members: dict[str, _Sight] = field(default_factory=dict)
     _endpoints: dict[tuple[str, str], GossipEndpoint] = field(default_factory=dict)
@@ -38,11 +38,11 @@ class Seen:
     _pulse: GossipPulse = field(default_factory=GossipPulse)
 
     def __len__(self) -> int:
-        """How many members and endpoints there are."""
+        """Return the number of members and endpoints."""
         return len(self._members) + len(self._endpoints)
 
     def take(self, report: GossipReport, now: float) -> bool:
-        """Take in a report; False when it is of another kind."""
+        """Apply a report. Return False if it is not a state report."""
         match report.WhichOneof("report"):
             case "sighting":
                 self._see(report.sighting, now)
@@ -73,12 +73,14 @@ class Seen:
         return None if sight is None else sight.member
 
     def addresses(self, most: int) -> list[str]:
-        """Return where some members that were alive when last heard of answer."""
+        """Return the addresses of up to `limit` members that were last reported alive or
+        suspect.
+        """
         alive = (one.member.address for one in self._members.values() if one.state in ALIVE)
         return list(itertools.islice(alive, most))
 
     def picture(self, now: float) -> GossipPicture:
-        """Return all of it as it is at `now`."""
+        """Return a snapshot, with the members' ages computed at `now`."""
         if self._shown is None:
             self._shown = self._endpoints.copy()
         return GossipPicture(

@@ -1,14 +1,15 @@
-"""Conversations on streams: TLS 1.3, frames with a limit, and answers made while they are sent.
+"""Request/response exchanges over TLS 1.3 streams, with size-limited frames.
 
-    dialler                                     listener
-    question ─────────────────────────────────> core
-    core     <── answer, answer, ..., an empty frame: that was all
-    what the core returns: the next question ─> core
+    client                                                  server
+    request ──────────────────────────────────────────────> state machine
+    state machine <── response, response, ..., an empty frame as the end marker
+    its output is the next request ───────────────────────> state machine
     ...
 
-Only the dialler counts questions, and hangs up when none is open, so nobody waits for the other
-to say more. It has at most `QUESTIONS_OPEN` of them and does not wait for room to ask, so there
-is always one who reads.
+Responses are generated lazily as they are sent. Only the client counts outstanding requests, and it
+closes the stream when there are none, so neither side waits for more data in vain. The client has
+at most `MAX_OUTSTANDING_REQUESTS` of them and never blocks on a write, so one side is always
+reading.
 """
 
 from __future__ import annotations
@@ -33,34 +34,34 @@ from swarmpy.security.tls_context import Papers, client_context, server_context
 
 [PROTOCOL] = alpn_names(GOSSIP, SUPPORTED)  # a second version needs negotiation here
 FRAME_MAX_BYTES: Final = 512 * 1024
-"""200 entries with dozens of ports each."""
+"""Enough for 200 entries with dozens of ports each."""
 FRAME_S: Final = 5.0
-"""How long the other end may take for its next frame, or to take ours."""
+"""Timeout for receiving or sending one frame."""
 STREAM_S: Final = 30.0
-"""How long all of it may take: a full set of 500,000 endpoints on a slow line."""
+"""Timeout for a whole exchange: enough for 500,000 endpoints on a slow link."""
 QUESTIONS_OPEN: Final = 8
 QUESTIONS_WAITING: Final = 1024
-"""Answers of ours to be drawn; a dialler that is asked for more hangs up."""
+"""Limit on queued follow-up requests. The client closes the stream if it is exceeded."""
 
 Receive: TypeAlias = Callable[[GossipFrame], Iterator[GossipFrame]]
 Pair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Ending(Enum):
-    """How a conversation ended."""
+    """The outcome of an exchange."""
 
     WELL = auto()
     BROKEN = auto()
     REFUSED = auto()
-    """Before it began: the host is there, and nobody listens at that port."""
+    """The connection was refused: the host is up, but nothing listens on the port."""
 
 
 BROKEN: Final = (OSError, asyncio.IncompleteReadError, InvalidInput, PermissionDenied, Unavailable)
-"""How a stream ends that does not end well. Nobody is told: gossip tries others."""
+"""Errors that abort a stream. They are only counted, because gossip retries with other peers."""
 
 
 class Streams:
-    """Both ends. Without papers there is no TLS, which is for tests on loopback alone."""
+    """The client and server side of streams. Without credentials TLS is off, for loopback tests."""
 
     def __init__(self, cluster_id: str, papers: Papers | None, receive: Receive) -> None:
         self._cluster_id = cluster_id
@@ -68,25 +69,25 @@ class Streams:
         self._listening: ssl.SSLContext | None = None
         self._dialling: ssl.SSLContext | None = None
         self.broken = 0
-        """Streams that did not end well."""
+        """The number of streams that failed."""
         if papers is not None:
             self.set_papers(papers)
 
     def set_papers(self, papers: Papers) -> None:
-        """Show these on every new stream."""
+        """Use these credentials for all new streams."""
         self._listening = server_context(papers, [PROTOCOL])
         self._listening.verify_mode = ssl.CERT_REQUIRED
         self._dialling = client_context(papers, PROTOCOL)
-        # Whoever dials has only an address. Any node of this swarm will do: see `_peer`.
+        # The client knows only an address, so it accepts any node of this swarm. See `_peer`.
         self._dialling.check_hostname = False
 
     def server_context(self) -> ssl.SSLContext | None:
         return self._listening
 
-    # --- listening
+    # --- server
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer one dialler until it hangs up."""
+        """Serve one client until it closes the stream."""
         try:
             async with asyncio.timeout(STREAM_S):
                 await self._answer_all(reader, writer)
@@ -97,16 +98,16 @@ class Streams:
         peer = self._peer(writer)
         while (question := await _read(reader)) is not None:
             if peer and question.sender.node_id not in {"", peer}:
-                raise PermissionDenied(f"node {peer} speaks for another")
+                raise PermissionDenied(f"node {peer} sent a frame with another node's id")
             for answer in self._receive(question):
                 await _send(writer, answer)
-                await asyncio.sleep(0)  # others have their turn before the next is made
+                await asyncio.sleep(0)  # yield to other tasks before building the next response
             await _send(writer, GossipFrame())
 
-    # --- dialling
+    # --- client
 
     async def ask(self, address: str, question: GossipFrame) -> Ending:
-        """Hold one conversation; return how it ended."""
+        """Run one exchange and return its outcome."""
         try:
             async with asyncio.timeout(STREAM_S), self._dialled(address) as (reader, writer):
                 await self._ask_all(question, reader, writer)
@@ -117,7 +118,7 @@ class Streams:
         return Ending.WELL
 
     async def ask_once(self, address: str, question: GossipFrame) -> GossipFrame | None:
-        """Return the first answer, which the core does not hear of; None when none comes."""
+        """Return the first response, or None. It is not passed to the state machine."""
         try:
             async with asyncio.timeout(FRAME_S), self._dialled(address) as (reader, writer):
                 await _send(writer, question)
@@ -142,16 +143,16 @@ class Streams:
                 return
             answer = await _read(reader)
             if answer is None:
-                raise Unavailable("the stream ended too early")
+                raise Unavailable("the stream was closed before the response was complete")
             if answer.WhichOneof("body") is None:
                 is_open -= 1
                 continue
             made = self._receive(answer)
-            first = next(made, None)  # now, for it may not work before it is drawn from
+            first = next(made, None)  # the generator may do nothing until it is advanced
             if first is not None:
                 waiting.append(itertools.chain([first], made))
             if len(waiting) > QUESTIONS_WAITING:
-                raise Unavailable("too many questions at once")
+                raise Unavailable("too many queued requests on one stream")
             await asyncio.sleep(0)
 
     @asynccontextmanager
@@ -174,25 +175,25 @@ class Streams:
             return await asyncio.open_connection(*target)
 
     def _peer(self, writer: asyncio.StreamWriter) -> str:
-        """Return the node at the other end, "" without TLS.
+        """Return the peer's node id, or "" without TLS.
 
         Raises:
-            PermissionDenied: it is no node of this swarm, or speaks another protocol.
+            PermissionDenied: the peer is not a node of this swarm, or uses another protocol.
         """
         tls: ssl.SSLObject | None = writer.get_extra_info("ssl_object")
         if tls is None:
-            assert self._listening is None, "TLS was to be spoken"
+            assert self._listening is None, "expected a TLS connection"
             return ""
         certificate: Any = tls.getpeercert() or {}
         subject = {name: value for ((name, value),) in certificate.get("subject", ())}
         is_ours = subject.get("organizationName") == self._cluster_id
         if not is_ours or tls.selected_alpn_protocol() != PROTOCOL:
-            raise PermissionDenied("whoever is at the other end is no node of this swarm")
+            raise PermissionDenied("the peer is not a node of this swarm")
         return str(subject.get("commonName", ""))
 
 
 async def _read(reader: asyncio.StreamReader) -> GossipFrame | None:
-    """Return the next frame; None when the other end hung up."""
+    """Return the next frame, or None if the peer has closed the stream."""
     try:
         async with asyncio.timeout(FRAME_S):
             return await read_frame(reader, GossipFrame, FRAME_MAX_BYTES)
@@ -203,7 +204,7 @@ async def _read(reader: asyncio.StreamReader) -> GossipFrame | None:
 
 
 def _put(writer: asyncio.StreamWriter, frame: GossipFrame) -> None:
-    if frame.ByteSize() > FRAME_MAX_BYTES:  # what others told us, all at once
+    if frame.ByteSize() > FRAME_MAX_BYTES:  # possible because frames relay entries from other nodes
         raise InvalidInput(f"a frame is longer than {FRAME_MAX_BYTES} bytes")
     put_frame(writer, frame, FRAME_MAX_BYTES)
 

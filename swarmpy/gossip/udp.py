@@ -1,4 +1,4 @@
-"""One UDP socket on the loop: takes in a little at a time, and never waits to send."""
+"""A non-blocking UDP socket that reads a bounded batch of packets per event loop iteration."""
 
 from __future__ import annotations
 
@@ -14,22 +14,23 @@ from swarmpy.rpc.address import join_address, split_address
 
 PACKETS_A_TURN: Final = 64
 ENTRIES_A_TURN: Final = 200
-"""So much is taken in before the loop does something else. Raised: timers are late, and a late
-ack is a false suspicion; lowered: more turns for the same work."""
+"""Entries processed before returning to the event loop. Higher values delay timers, and a late ack
+causes a false suspicion. Lower values need more iterations for the same work.
+"""
 BUFFER_BYTES: Final = 1 << 20
-"""Asked of the kernel in each direction: what waits while this process does something else."""
+"""The kernel's send and receive buffer size. Packets queue there while the process is busy."""
 READ_BYTES: Final = 2048
-"""More than any packet of ours."""
+"""Larger than any gossip packet."""
 
 OnDatagram: TypeAlias = Callable[[bytes, tuple[str, int]], int]
-"""Takes a packet and where it says it comes from; returns how many entries it held."""
+"""Handles a packet and its unverified source address; returns the number of entries in it."""
 
 
 class UdpSocket:
-    """Bound from the start; hears between `open` and `close`."""
+    """Binds when created, and receives between `open` and `close`."""
 
     def __init__(self, address: str) -> None:
-        """Bind to host:port. Raises WrongState: it is taken, or not this machine's."""
+        """Bind to host:port. Raises WrongState if the address is in use or not on this host."""
         host, port = split_address(address)
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self._socket = socket.socket(family, socket.SOCK_DGRAM)
@@ -42,7 +43,7 @@ class UdpSocket:
             self._socket.close()
             raise WrongState(
                 f"cannot listen on {address} (UDP): {error.strerror}",
-                remedy="stop what uses it, or give this node another --gossip-port",
+                remedy="stop the program that uses the port, or choose another --gossip-port",
             ) from error
         self.address: Final = join_address(host, self._socket.getsockname()[1])
 
@@ -52,13 +53,13 @@ class UdpSocket:
         self._loop.add_reader(self._socket, self._readable)
 
     def send(self, address: str, data: bytes) -> bool:
-        """Give a packet to the kernel; False when it does not take it, or the address is none."""
+        """Send a packet. Return False if the kernel rejects it or the address is invalid."""
         target = sockaddr(address)
         if target is None:
             return False
         try:
             self._socket.sendto(data, target)
-        except OSError:  # its buffer is full, no route, a firewall: as if it was lost on the way
+        except OSError:  # full buffer, no route or a firewall: treat it as packet loss
             return False
         return True
 
@@ -68,12 +69,12 @@ class UdpSocket:
             self._socket.close()
 
     def _readable(self) -> None:
-        """Take in what waits, up to a turn's worth; the loop calls again for the rest."""
+        """Read one batch of packets. The event loop calls again if more are queued."""
         entries = 0
         for _ in range(PACKETS_A_TURN):
             try:
                 data, source = self._socket.recvfrom(READ_BYTES)
-            except OSError:  # nothing left, or the kernel tells of a packet that did not arrive
+            except OSError:  # no more packets, or an ICMP error for an earlier one
                 return
             entries += self._on_datagram(data, source[:2])
             if entries >= ENTRIES_A_TURN or self._socket.fileno() < 0:
@@ -82,9 +83,7 @@ class UdpSocket:
 
 @lru_cache(maxsize=32_768)
 def sockaddr(address: str) -> tuple[str, int] | None:
-    """Return host and port of "host:port"; None unless the host is an IP address: looking up a
-    name would make everything wait.
-    """
+    """Parse "host:port". Return None unless the host is an IP address: a DNS lookup would block."""
     try:
         host, port = split_address(address)
         ipaddress.ip_address(host)

@@ -1,4 +1,6 @@
-"""What a daemon wants told, kept so that a new gossip process can be told all of it."""
+"""The state that the daemon has set for gossip, kept so that it can be replayed to a new
+process.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +21,15 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from swarmpy.pb.types_pb2 import GossipKeyRing
 
 JOIN_MAX: Final = 32
-"""Addresses that a process is told to ask."""
+"""Limit on the join addresses passed to a process."""
 FORGOTTEN_MAX: Final = 256
-"""Removed nodes that a new process is told of; by then the others have forgotten the rest."""
+"""Limit on the removed nodes replayed to a process. Other members have dropped the older ones."""
 
 Key: TypeAlias = tuple[str, str]
 
 
 class Wanted:
-    """Each setter returns the orders that a process needs that was told all before."""
+    """Each setter yields the commands that bring an up-to-date process to the new state."""
 
     def __init__(self) -> None:
         self.keys = GossipKeyRing()
@@ -48,7 +50,7 @@ class Wanted:
             yield GossipOrder(description=description)
 
     def join(self, addresses: Iterable[str]) -> Iterator[GossipOrder]:
-        """The newest addresses are asked first, and kept longest."""
+        """Add join addresses. The newest are tried first and kept longest."""
         fresh = list(dict.fromkeys(addresses))[:JOIN_MAX]
         known = [address for address in self._join if address not in fresh]
         is_news = any(address not in self._join for address in fresh)
@@ -71,7 +73,7 @@ class Wanted:
             yield from _changes(put, gone)
 
     def everything(self, more_addresses: Iterable[str]) -> Iterator[GossipOrder]:
-        """Return the orders for a process that knows the keys and nothing else."""
+        """Yield the commands that initialize a new process, which has only the keys."""
         addresses = list(dict.fromkeys([*self._join, *more_addresses]))[:JOIN_MAX]
         if self._description != GossipDescription():
             yield GossipOrder(description=self._description)
@@ -97,7 +99,7 @@ def _join(addresses: Iterable[str]) -> GossipOrder:
 
 
 def _changes(put: list[GossipEndpoint], gone: list[Key]) -> Iterator[GossipOrder]:
-    """Yield pieces; the last one says that it is."""
+    """Yield the changes in batches. The last batch has `whole` set."""
     items: list[GossipEndpoint | Key] = [*gone, *put]
     for start in itertools.count(0, ENTRIES_A_PIECE):
         piece = items[start : start + ENTRIES_A_PIECE]

@@ -1,19 +1,18 @@
-"""Seals gossip's packets, and opens those that a node of the same swarm sealed, once each.
+"""Encrypts and authenticates gossip packets, with replay protection and rate limits.
 
-    1 byte    version (high half) and the key's id modulo 16 (low half)
-    8 bytes   the sender's life: random, made when its process starts
-    4 bytes   number of the packet in that life, from 0
-    ...       the packet, AES-256-GCM; 16 bytes of tag at the end
+    1 byte    version (high 4 bits) and key id modulo 16 (low 4 bits)
+    8 bytes   nonce prefix: random, chosen when the sender's process starts
+    4 bytes   packet counter for that prefix, starting at 0
+    ...       the AES-256-GCM ciphertext, ending in a 16-byte tag
 
-The twelve bytes in the middle are the nonce. All nodes share one key, so it must be unlike that
-of every other node: of 10,000 lives under one key two have the same random part with a probability
-of 3 in 10^12. The number never goes back; a life that has used all of them takes a new random part.
-The swarm's id and the first byte are sealed in, though they are not sent.
+The prefix and the counter form the nonce. All nodes share one key, so prefixes must be unique:
+among 10,000 prefixes under one key, the probability of a collision is 3 in 10^12. The counter never
+decreases, and a sender that exhausts it chooses a new prefix. The cluster id and the first byte are
+authenticated as associated data; the cluster id is not sent.
 
-What is refused is counted by reason and leaves nothing behind: no memory is taken for a sender
-before one of its packets has opened. A sender's numbers are remembered for as long as its life is
-among the last `LIVES_MAX`; a packet that is older than that would be taken in again, which does
-no harm: everything in it has a version.
+Dropped packets are counted by reason. No memory is allocated for a sender until one of its packets
+has been authenticated. Replay windows are kept for the last `MAX_REPLAY_WINDOWS` prefixes. An older
+packet would be accepted again, which is harmless because all entries are versioned.
 """
 
 from __future__ import annotations
@@ -43,32 +42,32 @@ LIFE_BYTES: Final = 8
 NONCE_BYTES: Final = 12
 OVERHEAD_BYTES: Final = 1 + NONCE_BYTES + 16
 DATAGRAM_MAX_BYTES: Final = 1400 - 28
-"""With the headers of IPv4 and UDP 1,400: what every tunnel in use lets through whole."""
+"""1,400 bytes with the IPv4 and UDP headers, which common tunnels carry without fragmenting."""
 PLAIN_MAX_BYTES: Final = DATAGRAM_MAX_BYTES - OVERHEAD_BYTES
 PEERS_MAX: Final = 32_768
 LIVES_MAX: Final = 65_536
 NUMBERS: Final = 1 << 32
 
 Source: TypeAlias = tuple[str, int]
-"""Host and port that a packet says it comes from."""
+"""The unverified source host and port of a packet."""
 
 
 class Refusal(StrEnum):
-    """Why a packet was not opened, or not sent."""
+    """Why an incoming or outgoing packet was dropped."""
 
     SIZE = "size"
-    """Too short to be one of ours, or too long."""
+    """The packet is too short or too long."""
     FOREIGN = "foreign"
-    """Another version, or a key that this node does not have."""
+    """The version is unsupported or the key is unknown."""
     FORGED = "forged"
-    """Not sealed with that key, or in another swarm, or damaged."""
+    """Authentication failed: a wrong key, another swarm, or a corrupted packet."""
     REPLAYED = "replayed"
     RATE = "rate"
-    """Its sender sends too much."""
+    """The sender exceeded its rate limit."""
     MEANINGLESS = "meaningless"
-    """Authentic, but no message."""
+    """The packet is authentic but cannot be parsed."""
     UNSENT = "unsent"
-    """The system did not take it."""
+    """The packet could not be sent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +78,7 @@ class _Key:
 
 
 class Wire:
-    """One process's end. `now` is any clock that never goes back."""
+    """Encrypts and decrypts the packets of one process. `now` may come from any monotonic clock."""
 
     def __init__(
         self,
@@ -90,7 +89,7 @@ class Wire:
         a_peer: Rate = A_PEER,
         strangers: Rate = STRANGERS,
     ) -> None:
-        """`rng` makes the random part of nonces: in production a `random.SystemRandom`."""
+        """`rng` generates the nonce prefixes. In production it must be a `random.SystemRandom`."""
         self.dropped: dict[str, int] = {reason.value: 0 for reason in Refusal}
         self._cluster_id = cluster_id
         self._rng = rng
@@ -104,10 +103,10 @@ class Wire:
         self._peers: dict[Source, Bucket] = {}
 
     def set_keys(self, ring: GossipKeyRing) -> None:
-        """Seal with the ring's primary key from now on, and open with any of its keys.
+        """Encrypt with the ring's primary key from now on, and decrypt with any of its keys.
 
         Raises:
-            InvalidInput: the ring cannot be used; the keys stay as they were.
+            InvalidInput: the ring is invalid; the keys are unchanged.
         """
         check(ring)
         keys = {key.id % 16: self._key(key.id, key.key) for key in ring.keys}
@@ -123,8 +122,8 @@ class Wire:
         return self._primary is not None
 
     def seal(self, plain: bytes) -> bytes | None:
-        """Return what may be sent; None, and it counts as dropped, without a key or when it is
-        too long.
+        """Return the encrypted packet, or count a drop and return None if there is no key or the
+        plaintext is too long.
         """
         key = self._primary
         if key is None or len(plain) > PLAIN_MAX_BYTES:
@@ -137,7 +136,7 @@ class Wire:
         return key.first + nonce + key.aead.encrypt(nonce, plain, key.bound)
 
     def open(self, data: bytes, source: Source, now: float) -> bytes | None:
-        """Return what was sealed; None, and it counts as dropped, when it is not to be heard."""
+        """Return the plaintext, or count a drop and return None if the packet is rejected."""
         opened = self._open(data, source, now)
         if isinstance(opened, Refusal):
             self.refuse(opened)
@@ -166,13 +165,13 @@ class Wire:
         return plain
 
     def refuse(self, reason: Refusal) -> None:
-        """Count a packet that was dropped."""
+        """Count a dropped packet."""
         self.dropped[reason.value] += 1
 
     def _is_new(self, nonce: bytes) -> bool:
         life = nonce[:LIFE_BYTES]
         if life == self._life:
-            return False  # our own, sent back at us
+            return False  # a reflected copy of one of our own packets
         window = self._windows.get(life)
         if window is None:
             _make_room(self._windows, LIVES_MAX)
@@ -184,20 +183,22 @@ _NUMBER: Final = struct.Struct(">I")
 
 
 def check(ring: GossipKeyRing) -> None:
-    """Return when a ring can be used; one without keys can, it closes every mouth and ear.
+    """Validate a key ring. An empty ring is valid and disables sending and receiving.
 
     Raises:
-        InvalidInput: it cannot.
+        InvalidInput: the ring is invalid.
     """
     ids = [key.id for key in ring.keys]
     fits = len(ids) <= KEYS_MAX and len({one % 16 for one in ids}) == len(ids)
     if not fits or any(len(key.key) != KEY_BYTES for key in ring.keys):
-        raise InvalidInput(f"a ring of gossip keys holds up to {KEYS_MAX} of {KEY_BYTES} bytes")
+        raise InvalidInput(
+            f"invalid gossip key ring: expected up to {KEYS_MAX} keys of {KEY_BYTES} bytes each"
+        )
     if ids and ring.primary_id not in ids:
-        raise InvalidInput(f"key {ring.primary_id}, which shall seal, is not in the ring")
+        raise InvalidInput(f"primary key {ring.primary_id} is not in the gossip key ring")
 
 
 def _make_room(table: dict[K, V], most: int) -> None:
-    """Let the entry go that came first, when the table is full."""
+    """Evict the oldest entry if the table is full."""
     if len(table) >= most:
         del table[next(iter(table))]

@@ -1,1 +1,1 @@
-"""What people can see of a running node: logs and metrics."""
+"""Logs, metrics and the audit log."""

@@ -1,4 +1,4 @@
-"""Sets up logging: events with fields, coloured for a terminal, JSON lines for machines."""
+"""Configures structured logging: colored text on a terminal, and JSON lines otherwise."""
 
 from __future__ import annotations
 
@@ -65,17 +65,18 @@ class LogWriter:
 
 
 def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
-    """Send every event of at least SWARMPY_LOG (default info) to `stream`.
+    """Write all events at or above the level in SWARMPY_LOG (default: info) to `stream`.
 
-    Tracebacks come without local variables, which may hold keys and tokens.
+    Tracebacks omit local variables, which may contain keys and tokens.
 
     Raises:
-        InvalidInput: SWARMPY_LOG names no level.
+        InvalidInput: SWARMPY_LOG is not a valid level.
     """
     name = environ.get(LEVEL_VARIABLE, "info").lower()
     if name not in LEVELS:
         raise InvalidInput(
-            f"{LEVEL_VARIABLE}={name} is no log level", remedy=f"use one of {', '.join(LEVELS)}"
+            f"{LEVEL_VARIABLE}={name} is not a valid log level",
+            remedy=f"use one of {', '.join(LEVELS)}",
         )
     if stream.isatty():
         ending: list[Any] = [
@@ -112,7 +113,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
 def hide_secrets(
     _logger: Any, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
-    """Blank fields that are named like secrets, and join tokens wherever they stand."""
+    """Redact fields whose names suggest a secret, and join tokens in all string fields."""
     for name, value in event.items():
         if _SECRET.search(name):
             event[name] = "***"

@@ -1,4 +1,4 @@
-"""What SwarmPy counts of itself, in one Prometheus registry of its own."""
+"""SwarmPy's Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -7,27 +7,27 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Counter, Gauge, generate_latest
 
 REGISTRY: Final = CollectorRegistry()
-"""Ours alone: whoever embeds SwarmPy keeps the default registry for itself."""
+"""A separate registry, so that programs that embed SwarmPy keep the default one for themselves."""
 
 RPCS_SERVED: Final = Counter(
     "swarmpy_rpcs_served",
-    "Calls answered, by method and gRPC status.",
+    "RPCs served, by method and gRPC status.",
     ["method", "status"],
     registry=REGISTRY,
 )
 MESH_CONNECTIONS: Final = Counter(
     "swarmpy_mesh_connections",
-    "Connections that came to a published port, by what became of them.",
+    "Connections to published ports, by outcome.",
     ["outcome"],
     registry=REGISTRY,
 )
 MESH_CONNECTIONS_OPEN: Final = Gauge(
     "swarmpy_mesh_connections_open",
-    "Connections that are being carried now.",
+    "Connections that the mesh router currently has open.",
     registry=REGISTRY,
 )
 
 
 def exposition() -> bytes:
-    """Return everything counted so far in Prometheus' text format."""
+    """Return all metrics in the Prometheus text format."""
     return generate_latest(REGISTRY)

@@ -1,4 +1,4 @@
-"""Names the program that has a port, as far as this process may look."""
+"""Finds the program that is using a port, as far as this process's permissions allow."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from typing import Final
 
 _PROC: Final = Path("/proc")
 _LISTENS, _UNCONNECTED = "0A", "07"
-"""States of TCP's and of UDP's sockets in /proc/net, see proc_pid_net(5)."""
+"""The states of listening TCP and bound UDP sockets in /proc/net; see proc_pid_net(5)."""
 _UNKNOWN: Final = "another program"
 
 
 def port_holder(port: int, protocol: str = "tcp") -> str:
-    """Return who takes what comes at a port of this network namespace: "nginx (pid 4711)"."""
+    """Return the program bound to a port in this network namespace, such as "nginx (pid 4711)"."""
     names = (_program(inode) for inode in _sockets(port, protocol))
     return next((name for name in names if name != _UNKNOWN), _UNKNOWN)
 
 
 def _sockets(port: int, protocol: str) -> Iterator[str]:
-    """Yield the inodes of those that are bound to it."""
+    """Yield the inodes of the sockets that are bound to the port."""
     for table in (protocol, f"{protocol}6"):
-        with contextlib.suppress(OSError):  # the kernel lists no such sockets
+        with contextlib.suppress(OSError):  # the kernel has no table for this protocol
             for line in (_PROC / "thread-self/net" / table).read_text().splitlines():
                 _, local, _, state, *_, inode = line.split()[:10]
                 if local.endswith(f":{port:04X}") and state in {_LISTENS, _UNCONNECTED}:
@@ -32,9 +32,9 @@ def _sockets(port: int, protocol: str) -> Iterator[str]:
 
 @functools.lru_cache(maxsize=256)
 def _program(inode: str) -> str:
-    """Look through all programs once for each socket: a port is tried again and again."""
+    """Scan all processes for a socket's owner. The result is cached because binds are retried."""
     for file in _PROC.glob("[0-9]*/fd/*"):
-        with contextlib.suppress(OSError):  # it is closed meanwhile, or another user's
+        with contextlib.suppress(OSError):  # the file was closed, or belongs to another user
             if str(file.readlink()) == f"socket:[{inode}]":
                 process = file.parents[1]
                 return f"{(process / 'comm').read_text().strip()} (pid {process.name})"

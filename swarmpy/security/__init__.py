@@ -1,1 +1,1 @@
-"""Certificates, tokens and TLS."""
+"""Certificates, join tokens, TLS and encryption at rest."""

@@ -1,4 +1,4 @@
-"""A backup as a file: the swarm's whole state, encrypted, and recognised when it is damaged."""
+"""The backup file format: the swarm's whole state, encrypted and checksummed."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ NONCE_BYTES: Final = 12
 
 @dataclass(frozen=True, slots=True)
 class BackupKey:
-    """What opens a backup: a passphrase of somebody's, or a recovery key made for it."""
+    """A backup's encryption key: derived from a passphrase, or a generated recovery key."""
 
     key: bytes = field(repr=False)
     salt: bytes = b""
-    """Empty: a recovery key."""
+    """Empty for a recovery key."""
 
     @staticmethod
     def from_passphrase(passphrase: str, rng: random.Random) -> BackupKey:
-        """Raises InvalidInput when it is too short or too long."""
+        """Raises InvalidInput if the passphrase is too short or too long."""
         salt = rng.randbytes(SALT_BYTES)
         return BackupKey(key_of(passphrase, salt), salt)
 
@@ -69,13 +69,13 @@ def encode(
 
 
 class ClosedBackup:
-    """A backup that was read and not opened."""
+    """A backup that has been parsed but not decrypted."""
 
     def __init__(self, name: str, data: bytes) -> None:
-        """Raises InvalidInput: it is no backup, cut short, damaged, or of a newer format."""
+        """Raises InvalidInput if the data is not a backup, is damaged, or has a newer format."""
         self._name = name
         if not data.startswith(MAGIC):
-            raise InvalidInput(f"{name} is no backup of a swarm")
+            raise InvalidInput(f"{name} is not a SwarmPy backup")
         try:
             file = BackupFile.FromString(data.removeprefix(MAGIC))
         except DecodeError as error:
@@ -102,11 +102,11 @@ class ClosedBackup:
         return self.header.key_kind == BACKUP_KEY_KIND_PASSPHRASE
 
     def open(self, typed: str) -> BackupContent:
-        """Return what is inside, given a passphrase or a recovery key.
+        """Decrypt the backup with a passphrase or a recovery key.
 
         Raises:
-            PermissionDenied: it is another one.
-            InvalidInput: it is no recovery key.
+            PermissionDenied: the passphrase or key is wrong.
+            InvalidInput: the recovery key is malformed.
         """
         if self.wants_passphrase:
             key = key_of(typed, self.header.salt, self._log_n)
@@ -117,14 +117,14 @@ class ClosedBackup:
         except InvalidTag as error:
             what = "passphrase" if self.wants_passphrase else "recovery key"
             raise PermissionDenied(
-                f"this {what} does not open {self._name}",
-                remedy="give the one that was used, or shown, when the backup was made",
+                f"wrong {what} for {self._name}",
+                remedy="use the one that was entered or shown when the backup was created",
             ) from error
         return BackupContent.FromString(plain)
 
     def _damaged(self) -> InvalidInput:
         return InvalidInput(
-            f"{self._name} is damaged or not complete", remedy="use another copy of the backup"
+            f"{self._name} is damaged or incomplete", remedy="use another copy of the backup"
         )
 
 

@@ -1,8 +1,8 @@
-"""The swarm's own certificate authority, and the certificates that say who a node is.
+"""The swarm's certificate authority, and the certificates that identify nodes and accounts.
 
-A certificate's subject is the node: CN its id, OU its role, O its swarm. Names that TLS checks
-are `<node id>.node.swarmpy`, and `manager.swarmpy` for managers only, so that a worker's
-certificate cannot pass for a manager's. An account's is good for opening connections alone.
+The subject has the node id in CN, the role in OU and the cluster id in O. TLS verifies the name
+`<node id>.node.swarmpy`. Only managers also have `manager.swarmpy`, so that a worker cannot
+impersonate one. An account's certificate is valid only for client authentication.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from swarmpy.security.names import MANAGER_NAME, NODES_DOMAIN, node_name
 
 CA_LIFETIME_S: Final = 20 * 365 * 86400
 CLOCK_SKEW_S: Final = 3600
-"""Certificates are valid from an hour before they are made: clocks differ."""
+"""Certificates are backdated by an hour to allow for clock skew."""
 
 _UNIT_OF_ROLE: Final = {
     NODE_ROLE_MANAGER: "swarmpy-manager",
@@ -40,51 +40,51 @@ _ROLE_OF_UNIT: Final = {unit: role for role, unit in _UNIT_OF_ROLE.items()}
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """Whom a certificate speaks of."""
+    """The identity in a certificate."""
 
     node_id: str
-    """Or that of an account, which is no node."""
+    """The id of the node or account."""
     role: NodeRole.ValueType
-    """Unspecified: it is an account."""
+    """NODE_ROLE_UNSPECIFIED for an account."""
     cluster_id: str
 
 
 def subject_of(certificate: x509.Certificate) -> Subject:
-    """Return the node that a certificate speaks of; says nothing about who signed it.
+    """Return the identity in a certificate, without verifying its issuer.
 
     Raises:
-        InvalidInput: it is not a node's certificate.
+        InvalidInput: it is not a node certificate.
     """
 
     def only(oid: x509.ObjectIdentifier) -> str:
         values = certificate.subject.get_attributes_for_oid(oid)
         if len(values) != 1:
-            raise InvalidInput("this is not the certificate of a swarm's node")
+            raise InvalidInput("the certificate is not a swarm node certificate")
         return str(values[0].value)
 
     unit = only(NameOID.ORGANIZATIONAL_UNIT_NAME)
     if unit not in _ROLE_OF_UNIT:
-        raise InvalidInput(f"a certificate names the unknown role {unit!r}")
+        raise InvalidInput(f"the certificate has an unknown role {unit!r}")
     return Subject(only(NameOID.COMMON_NAME), _ROLE_OF_UNIT[unit], only(NameOID.ORGANIZATION_NAME))
 
 
 def digest_of(ca_certificate_pem: bytes) -> str:
-    """Return the SHA-256 of a certificate's DER, in hex: what join tokens pin."""
+    """Return the hex SHA-256 of a certificate's DER encoding, which join tokens pin."""
     return read_certificate(ca_certificate_pem).fingerprint(hashes.SHA256()).hex()
 
 
 def read_certificate(pem: bytes) -> x509.Certificate:
-    """Parse one certificate. Raises InvalidInput when it is none."""
+    """Parse one PEM certificate. Raises InvalidInput."""
     try:
         return x509.load_pem_x509_certificate(pem)
     except ValueError as error:
-        raise InvalidInput("a certificate cannot be read") from error
+        raise InvalidInput("cannot parse the certificate") from error
 
 
 def new_key_and_csr() -> tuple[bytes, bytes]:
-    """Return a new private key and a request to sign its public half, both PEM.
+    """Return a new private key and a certificate signing request (CSR) for it, both as PEM.
 
-    The request names nobody: the authority decides whom the certificate speaks of.
+    The request has an empty subject, because the CA sets it.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
@@ -101,14 +101,14 @@ class Authority:
         self._certificate = read_certificate(ca_certificate_pem)
         self._key = read_key(ca_key_pem)
         if self._key.public_key() != self._certificate.public_key():
-            raise InvalidInput("the authority's key is not the one of its certificate")
+            raise InvalidInput("the CA key does not match the CA certificate")
 
     def __repr__(self) -> str:
         return f"Authority(digest={self.digest})"
 
     @classmethod
     def create(cls, cluster_id: str, now_s: float, ca_name: str = "swarmpy-ca") -> Self:
-        """Make a new authority, good for 20 years. A successor needs another `ca_name`."""
+        """Create a CA that is valid for 20 years. A successor needs a different `ca_name`."""
         key = ec.generate_private_key(ec.SECP256R1())
         name = _name(ca_name, "swarmpy-ca", cluster_id)
         builder = (
@@ -133,10 +133,11 @@ class Authority:
         ttl_s: float,
         now_s: float,
     ) -> bytes:
-        """Return a certificate (PEM) for the request's public key; all else in it is ignored.
+        """Return a PEM certificate for the request's public key. The rest of the request is
+        ignored.
 
         Raises:
-            InvalidInput: the request cannot be read, or not signed with its own P-256 key.
+            InvalidInput: the request is malformed or not signed with its own P-256 key.
         """
         assert node_id.isalnum(), f"{node_id!r} cannot be part of a DNS name"
         public_key = requested_key(csr_pem)
@@ -163,12 +164,14 @@ class Authority:
     def sign_host(
         self, host: str, *, ttl_s: float, now_s: float, key_pem: bytes = b""
     ) -> tuple[bytes, bytes]:
-        """Return a certificate for a host that ingress routers answer for, and its key, both PEM;
-        it gets a new one unless one is given. Raises InvalidInput: nodes have such names.
+        """Return a certificate and key for an ingress host name, both as PEM.
+
+        A new key is generated unless one is given. Raises InvalidInput if the name is reserved for
+        nodes.
         """
         if f".{host}".endswith(NODES_DOMAIN):
             raise InvalidInput(
-                f"{host} is a name of the swarm's own nodes", remedy="give the route another host"
+                f"{host} is reserved for the swarm's nodes", remedy="use another host in the route"
             )
         key = read_key(key_pem) if key_pem else ec.generate_private_key(ec.SECP256R1())
         builder = (

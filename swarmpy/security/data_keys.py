@@ -1,4 +1,4 @@
-"""The keys that a manager's log and snapshots are encrypted with; they never leave the manager."""
+"""The data keys that encrypt a manager's log and snapshots. They never leave the manager."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ KEY_BYTES: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class DataKeys:
-    """Key id -> key. The one with the greatest id encrypts what is new, the others open the old."""
+    """Keys by id. The key with the highest id encrypts new data, and the others decrypt
+    old data.
+    """
 
     keys: Mapping[int, bytes] = field(repr=False)
 
@@ -28,14 +30,14 @@ class DataKeys:
         return max(self.keys)
 
     def key(self, key_id: int) -> bytes:
-        """Return a key. Raises StorageCorrupt when the ring does not hold it."""
+        """Return a key. Raises StorageCorrupt if it is not in the ring."""
         if key_id not in self.keys:
             raise StorageCorrupt(
-                f"this was encrypted with data key {key_id}, which this manager does not have",
-                remedy="restore the key file that belongs to this directory, or join anew",
+                f"the data is encrypted with data key {key_id}, which this manager does not have",
+                remedy="restore the key file that belongs to this directory, or join the swarm again",
             )
         return self.keys[key_id]
 
     def with_new_key(self, rng: random.Random) -> DataKeys:
-        """Return the ring with one more key, which is used from then on."""
+        """Return the ring with a new key, which encrypts from then on."""
         return DataKeys({**self.keys, self.newest_id + 1: rng.randbytes(KEY_BYTES)})

@@ -1,4 +1,4 @@
-"""Reads a certificate for hosts with its key, as people bring them, and says what is wrong."""
+"""Validates user-supplied ingress certificates, and creates ACME challenge certificates."""
 
 from __future__ import annotations
 
@@ -22,52 +22,53 @@ ACME_IDENTIFIER: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 @dataclass(frozen=True, slots=True)
 class HostCertificate:
     names: tuple[str, ...]
-    """Hosts that it is for: exact, or `*.example`."""
+    """The host names that it covers: exact, or a wildcard such as `*.example`."""
     expires_at_s: float
 
     def covers(self, host: str) -> bool:
-        """Say whether clients that ask for the host take it."""
+        """Return whether the certificate is valid for this host name."""
         wildcard = f"*.{host.partition('.')[2]}"
         return any(name.lower() in {host.lower(), wildcard.lower()} for name in self.names)
 
 
 def read_host_certificate(chain_pem: bytes, key_pem: bytes, now_s: float) -> HostCertificate:
-    """Return what the first certificate of a chain is for.
+    """Return the names and expiry of the first certificate in a chain.
 
     Raises:
-        InvalidInput: it cannot be read, is over, or the key is another's.
+        InvalidInput: it is malformed or expired, or the key does not match.
     """
     try:
         certificate = x509.load_pem_x509_certificates(chain_pem)[0]
     except (ValueError, IndexError):
         raise InvalidInput(
-            "tls.crt holds no certificate", remedy="put it there as PEM, its own first"
+            "tls.crt contains no certificate",
+            remedy="provide a PEM chain that starts with the leaf certificate",
         ) from None
     try:
         key = serialization.load_pem_private_key(key_pem, password=None)
     except (ValueError, TypeError):
         raise InvalidInput(
-            "tls.key holds no private key that can be read",
-            remedy="put it there as PEM, without a passphrase",
+            "tls.key contains no readable private key",
+            remedy="provide it as PEM, without a passphrase",
         ) from None
     if key.public_key() != certificate.public_key():
         raise InvalidInput(
-            "tls.key is not the key of the certificate in tls.crt",
-            remedy="put the two that belong together into the secret",
+            "tls.key does not match the certificate in tls.crt",
+            remedy="store a matching certificate and key in the secret",
         )
     expires_at_s = certificate.not_valid_after_utc.timestamp()
     if expires_at_s <= now_s:
         raise InvalidInput(
-            f"the certificate in tls.crt ended on {certificate.not_valid_after_utc:%Y-%m-%d}",
-            remedy="put a new one into the secret",
+            f"the certificate in tls.crt expired on {certificate.not_valid_after_utc:%Y-%m-%d}",
+            remedy="store a new certificate in the secret",
         )
     return HostCertificate(_names(certificate), expires_at_s)
 
 
 def challenge_certificate(host: str, key_authorization: str) -> ServerCertificate:
-    """Return what an ACME server must see to know that a host is ours (RFC 8737, 3).
+    """Return the certificate for an ACME TLS-ALPN-01 challenge (RFC 8737, section 3).
 
-    Its key is good for nothing else.
+    Its key is not used for anything else.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     digest = hashlib.sha256(key_authorization.encode()).digest()

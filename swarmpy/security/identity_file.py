@@ -37,7 +37,7 @@ def split(data: bytes) -> IdentityParts:
     certificates = [block[0] for block in blocks if block[1] == b"CERTIFICATE"]
     if len(keys) != 1 or len(certificates) < 2:
         raise InvalidInput(
-            "expected a key, its certificate and the authority's certificate",
+            "expected a key, its certificate and the CA certificate",
             remedy="copy the file again, or issue another: swarmpy kubectl create token ACCOUNT",
         )
     key, certificate, roots = keys[0], certificates[0], b"".join(certificates[1:])

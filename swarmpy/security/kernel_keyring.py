@@ -1,7 +1,7 @@
-"""Keeps a key in the kernel's keyring of this user: never on a disk, gone with the next boot.
+"""Stores a key in the user's kernel keyring, which is never on disk and is lost on reboot.
 
-Source: keyctl(2), add_key(2), user-keyring(7). The system calls themselves, for neither the
-`keyctl` program nor its library is on every machine.
+It makes the system calls directly, because `keyctl` and libkeyutils are not installed on every
+host. Source: keyctl(2), add_key(2), user-keyring(7).
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ _UNLINK: Final = 9
 _SEARCH: Final = 10
 _READ: Final = 11
 _FOR_US: Final = 0x3F3F0000
-"""All for who possesses the key and for its user: a service's session possesses nothing."""
+"""All permissions for the possessor and the user: a service's session does not possess the key."""
 _BYTES_MAX: Final = 4096
 
 
 def put(name: str, key: bytes) -> None:
-    """Keep a key under a name; what was there before is replaced. Raises WrongState."""
+    """Store a key under a name, replacing any existing one. Raises WrongState."""
     try:
         serial = syscall("add_key", b"user", name.encode(), key, len(key), _USER_KEYRING)
         syscall("keyctl", _SETPERM, serial, _FOR_US)
@@ -33,7 +33,7 @@ def put(name: str, key: bytes) -> None:
 
 
 def find(name: str) -> bytes | None:
-    """Return the key of a name; None when there is none. Raises WrongState."""
+    """Return the key with this name, or None. Raises WrongState."""
     serial = _search(name)
     if serial is None:
         return None
@@ -43,7 +43,7 @@ def find(name: str) -> bytes | None:
 
 
 def remove(name: str) -> None:
-    """Forget a key; nothing happens when there is none. Raises WrongState."""
+    """Remove a key if it exists. Raises WrongState."""
     serial = _search(name)
     if serial is not None:
         syscall("keyctl", _UNLINK, serial, _USER_KEYRING)
@@ -60,6 +60,6 @@ def _search(name: str) -> int | None:
 
 def _refused(error: OSError) -> WrongState:
     return WrongState(
-        f"the kernel's keyring cannot be used: {error.strerror}",
+        f"cannot use the kernel keyring: {error.strerror}",
         remedy="choose another source: --key-source file, systemd or passphrase",
     )

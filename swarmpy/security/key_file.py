@@ -1,4 +1,4 @@
-"""A ring of data keys as a file: each key wrapped under one that is kept elsewhere."""
+"""The key file format: a ring of data keys, each wrapped with a key that is stored elsewhere."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ FORMAT: Final = 2
 """Adds the scrypt cost. A file that does not need the field is written as format 1."""
 NONCE_BYTES: Final = 12
 KEYS_MAX: Final = 10_000
-REMEDY: Final = "restore it from a copy, or take this node out of the swarm and join it anew"
+REMEDY: Final = "restore it from a copy, or remove this node from the swarm and join it again"
 
 
 @dataclass(frozen=True, slots=True)
 class Label:
-    """What a key file says of itself to anybody; a change of it makes the keys unreadable."""
+    """A key file's unencrypted metadata. It is authenticated: changing it makes unwrapping fail."""
 
     cluster_id: str
     node_id: str
@@ -42,10 +42,10 @@ class Label:
     """What the data keys are for: "node" or "raft"."""
     under: WrappedUnder.ValueType = WRAPPED_UNDER_NODE_KEY
     source: str = ""
-    """How the node's key is found."""
+    """The name of the node key's source."""
     salt: bytes = b""
     cluster_version: int = 0
-    """Version of the Cluster row that this follows."""
+    """The version of the Cluster object that the wrapping is based on."""
     scrypt_log_n: int = FORMAT_1_LOG_N
     """Cost of deriving the key from a passphrase."""
 
@@ -85,7 +85,7 @@ def encode(label: Label, keys: DataKeys, key: bytes, rng: random.Random) -> byte
 
 
 class ClosedRing:
-    """A key file that was read and not opened."""
+    """A key file that has been parsed but not unwrapped."""
 
     def __init__(self, path: Path, label: Label, wrapped: list[WrappedKey]) -> None:
         self.path = path
@@ -94,10 +94,10 @@ class ClosedRing:
 
     @classmethod
     def read(cls, disk: Disk, path: Path, *, node_id: str, purpose: str) -> ClosedRing | None:
-        """Return what is there; None when there is no such file.
+        """Read a key file, or return None if it does not exist.
 
         Raises:
-            StorageCorrupt: it is damaged, of a newer format, or another node's.
+            StorageCorrupt: it is damaged, has a newer format, or belongs to another node.
         """
         try:
             data = disk.read(path)
@@ -111,9 +111,9 @@ class ClosedRing:
         ring = _ring(path, data)
         if (ring.node_id, ring.purpose) != (node_id, purpose):
             raise StorageCorrupt(
-                f"{path} holds the {ring.purpose} keys of node {ring.node_id}, "
+                f"{path} contains the {ring.purpose} keys of node {ring.node_id}, "
                 f"not the {purpose} keys of node {node_id}",
-                remedy="put back the file that belongs here",
+                remedy="restore this node's own key file",
             )
         label = Label(
             ring.cluster_id,
@@ -128,7 +128,7 @@ class ClosedRing:
         return cls(path, label, list(ring.keys))
 
     def open(self, key: bytes) -> DataKeys:
-        """Return the data keys. Raises PermissionDenied when `key` is not the one."""
+        """Unwrap the data keys. Raises PermissionDenied if `key` is wrong."""
         try:
             return DataKeys(
                 {
@@ -137,7 +137,7 @@ class ClosedRing:
                 }
             )
         except InvalidTag as error:
-            raise PermissionDenied(f"this key does not open {self.path}") from error
+            raise PermissionDenied(f"wrong key for {self.path}") from error
 
 
 def _ring(path: Path, data: bytes) -> KeyRing:

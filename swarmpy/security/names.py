@@ -1,4 +1,4 @@
-"""The names that certificates of nodes are checked for. Knowing them takes no cryptography."""
+"""The DNS names in node certificates. This module does not import the cryptography library."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ MANAGER_NAME: Final = "manager.swarmpy"
 
 
 def node_name(node_id: str) -> str:
-    """Return the name that a node's certificate is checked for."""
+    """Return the DNS name that TLS verifies for a node."""
     return f"{node_id}.node.swarmpy"

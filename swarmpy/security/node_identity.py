@@ -1,4 +1,4 @@
-"""What a node, or an account, shows to others: one file with a key and its certificates."""
+"""The TLS identity of a node or account: a private key and its certificates, stored in one file."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ADMIN_REMEDY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class NodeIdentity:
-    """What a node shows to others: its key, its certificate, and the authority of both."""
+    """A node's private key, its certificate and the trusted CA certificates."""
 
     node_id: str
     cluster_id: str
@@ -37,16 +37,16 @@ class NodeIdentity:
 
     @classmethod
     def read(cls, certificate_pem: bytes, key_pem: bytes, ca_certificate_pem: bytes) -> Self:
-        """Make an identity of its three parts.
+        """Build an identity from its three PEM parts.
 
         Raises:
-            InvalidInput: one cannot be read, or they do not belong together.
+            InvalidInput: a part is malformed, or the parts do not match.
         """
         certificate = read_certificate(certificate_pem)
         if read_key(key_pem).public_key() != certificate.public_key():
-            raise InvalidInput("the node's key is not the one of its certificate")
+            raise InvalidInput("the node's key does not match its certificate")
         if not is_issued_by(certificate, ca_certificate_pem):
-            raise InvalidInput("the node's certificate is of another swarm")
+            raise InvalidInput("the node's certificate was issued by another swarm")
         subject = subject_of(certificate)
         return cls(
             subject.node_id,
@@ -59,7 +59,7 @@ class NodeIdentity:
 
     @property
     def expires_at_s(self) -> float:
-        """When the certificate ends, in seconds since the Unix epoch."""
+        """When the certificate expires, in seconds since the Unix epoch."""
         return _validity(self.certificate_pem)[1]
 
     def is_valid_at(self, now_s: float) -> bool:
@@ -68,7 +68,7 @@ class NodeIdentity:
 
     @property
     def pem(self) -> bytes:
-        """The unencrypted key, its certificate and the authority's, as a file holds them."""
+        """The unencrypted key, its certificate and the CA certificates, in file order."""
         return b"".join((self.key_pem, self.certificate_pem, self.ca_certificate_pem))
 
     def save(self, disk: Disk, directory: Path, seal: Seal | None = None) -> None:
@@ -86,7 +86,7 @@ class NodeIdentity:
 
     @classmethod
     def load(cls, disk: Disk, directory: Path, seal: Seal | None = None) -> NodeIdentity | None:
-        """Return what was saved; None when nothing was. Raises as `StoredIdentity.open`."""
+        """Load the saved identity, or return None. Raises as `StoredIdentity.open`."""
         stored = StoredIdentity.load(disk, directory)
         return None if stored is None else stored.open(seal)
 

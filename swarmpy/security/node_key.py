@@ -15,12 +15,12 @@ from swarmpy.security.passphrase import key_of
 from swarmpy.security.sealed import Seal
 
 NODE_RING_FILE: Final = "node-keys.pb"
-PASSPHRASE_FILE: Final = "SWARMPY_PASSPHRASE"  # noqa: S105  names a variable
+PASSPHRASE_FILE: Final = "SWARMPY_PASSPHRASE"  # noqa: S105  an environment variable
 MODE_OF_OTHERS: Final = 0o077
 
 
 def find_seal(state_dir: Path, node_id: str) -> Seal | None:
-    """Return the seal of a node's files, or None if its key is not available to this process.
+    """Return the cipher for a node's files, or None if its key is not available to this process.
 
     Raises:
         SwarmPyError: the key or the key ring exists but cannot be used.
@@ -59,16 +59,16 @@ def key_in_file(path: Path) -> bytes:
         mode, text = path.stat().st_mode, path.read_bytes()
     except OSError as error:
         raise WrongState(
-            f"the key that opens this node's files cannot be read: {path}: {error.strerror}",
-            remedy="put the file back, or take this node out of the swarm and join it anew",
+            f"cannot read the node key file {path}: {error.strerror}",
+            remedy="restore the file, or remove this node from the swarm and join it again",
         ) from error
     if mode & MODE_OF_OTHERS:
-        raise PermissionDenied(f"{path} may be read by others", remedy=f"chmod 600 {path}")
+        raise PermissionDenied(f"{path} is accessible to other users", remedy=f"chmod 600 {path}")
     return NODE_KEY.parse(text.decode(errors="replace"))
 
 
 def passphrase_of_file() -> str | None:
-    """Return what the file that SWARMPY_PASSPHRASE names holds; None when it names none."""
+    """Return the passphrase in the file named by SWARMPY_PASSPHRASE, or None if that is unset."""
     path = os.environ.get(PASSPHRASE_FILE, "")
     if not path:
         return None
@@ -76,6 +76,6 @@ def passphrase_of_file() -> str | None:
         return Path(path).read_text(encoding="utf-8").rstrip("\n")
     except (OSError, UnicodeDecodeError) as error:
         raise InvalidInput(
-            f"{PASSPHRASE_FILE} names {path}, which cannot be read: {error}",
-            remedy="name a file that holds the passphrase",
+            f"cannot read {path}, which {PASSPHRASE_FILE} points to: {error}",
+            remedy="set it to a file that contains the passphrase",
         ) from error

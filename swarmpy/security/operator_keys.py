@@ -1,8 +1,8 @@
-"""Keys that people keep: the swarm's unlock key, a node's key, the key of a backup.
+"""The text format of keys that operators keep: unlock keys, node keys and recovery keys.
 
-    SWMKEY-1-<base 32 of 32 random bytes and 4 bytes of checksum>
+    SWMKEY-1-<base32 of 32 random bytes and a 4-byte checksum>
 
-One word, so a double click selects it whole. The checksum tells a typo from a wrong key.
+A key has no spaces, so it is easy to select. The checksum distinguishes a typo from a wrong key.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LENGTH_MAX: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class KeyKind:
-    """One kind of key; its prefix keeps it from being taken for another."""
+    """One kind of key. Its prefix prevents confusion with other kinds."""
 
     prefix: str
     name: str
@@ -32,37 +32,35 @@ class KeyKind:
         return rng.randbytes(KEY_BYTES)
 
     def shown(self, key: bytes) -> str:
-        """Return a key as people see it."""
+        """Return the text form of a key."""
         assert len(key) == KEY_BYTES, len(key)
         text = base64.b32encode(key + self._checksum(key)).decode().rstrip("=").lower()
         return f"{self.prefix}-1-{text}"
 
     def parse(self, text: str) -> bytes:
-        """Return the key that was typed.
+        """Parse the text form of a key.
 
         Raises:
-            InvalidInput: it is of another kind, cut short, or mistyped.
+            InvalidInput: it is of another kind, truncated or mistyped.
         """
         text = text.strip()
         if not text.startswith(f"{self.prefix}-"):
             raise InvalidInput(
-                f"this is no {self.name}: it lacks {self.prefix}-1 in front",
+                f"invalid {self.name}: it must start with {self.prefix}-1",
                 remedy=f"copy the whole key, beginning with {self.prefix}",
             )
         if not text.startswith(f"{self.prefix}-1-"):
             raise InvalidInput(
-                f"this {self.name} is of a newer kind than this swarmpy knows",
-                remedy="install the version of swarmpy that made it",
+                f"this {self.name} has a newer format than this version of swarmpy supports",
+                remedy="install the version of swarmpy that created it",
             )
         data = _decoded(text.removeprefix(f"{self.prefix}-1-"))
         if data is None:
-            raise InvalidInput(
-                f"this {self.name} is not complete", remedy="copy the whole key again"
-            )
+            raise InvalidInput(f"this {self.name} is incomplete", remedy="copy the whole key again")
         key, checksum = data[:KEY_BYTES], data[KEY_BYTES:]
         if checksum != self._checksum(key):
             raise InvalidInput(
-                f"this {self.name} has a typo: its checksum does not fit",
+                f"this {self.name} has a typo: its checksum does not match",
                 remedy="copy the whole key again",
             )
         return key
@@ -72,11 +70,11 @@ class KeyKind:
 
 
 UNLOCK_KEY: Final = KeyKind("SWMKEY", "unlock key")
-"""Of the swarm: opens every manager while autolock is on."""
+"""Unlocks the swarm's managers while autolock is enabled."""
 NODE_KEY: Final = KeyKind("SWMNODE", "node key")
-"""Of one node whose key source is the kernel's keyring."""
+"""The key of one node, as stored in a key file or entered to refill the kernel keyring."""
 RECOVERY_KEY: Final = KeyKind("SWMBAK", "recovery key")
-"""Of one backup."""
+"""Decrypts one backup."""
 
 _LETTERS: Final = (KEY_BYTES + CHECKSUM_BYTES) * 8 // 5 + 1
 _SHAPE: Final = re.compile(rf"[a-z2-7]{{{_LETTERS}}}")
@@ -86,6 +84,6 @@ def _decoded(text: str) -> bytes | None:
     if len(text) > LENGTH_MAX or not _SHAPE.fullmatch(text):
         return None
     data = base64.b32decode(text.upper() + "=" * (-len(text) % 8))
-    # The last letter has bits to spare: they must be as they were written.
+    # The last character has unused bits, so accept only the canonical encoding.
     is_written_so = base64.b32encode(data).decode().rstrip("=").lower() == text
     return data if is_written_so else None

@@ -1,4 +1,4 @@
-"""Turns a passphrase into a key, slowly, so that guessing is slow too."""
+"""Derives a key from a passphrase with scrypt, which makes guessing expensive."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ LOG_N: Final = 17
 FORMAT_1_LOG_N: Final = 15
 """Used by key files and backups of format 1, which do not store it."""
 ACCEPTED_LOG_N: Final = range(FORMAT_1_LOG_N, 20)
-"""What a file may ask for: at most 512 MiB."""
+"""The costs that a file may specify: at most 512 MiB of memory."""
 
 
 def key_of(passphrase: str, salt: bytes, log_n: int = LOG_N) -> bytes:
-    """Return 32 bytes. Raises InvalidInput for a passphrase that is too short or too long."""
-    assert log_n in ACCEPTED_LOG_N, "readers check the cost that a file names"
+    """Derive a 32-byte key. Raises InvalidInput if the passphrase is too short or too long."""
+    assert log_n in ACCEPTED_LOG_N, "callers must validate the cost in a file"
     if not LENGTH_MIN <= len(passphrase) <= LENGTH_MAX:
         raise InvalidInput(
-            f"a passphrase of {len(passphrase)} characters: expected {LENGTH_MIN} to {LENGTH_MAX}"
+            f"invalid passphrase of {len(passphrase)} characters: "
+            f"expected {LENGTH_MIN} to {LENGTH_MAX}"
         )
     return Scrypt(salt=salt, length=KEY_BYTES, n=1 << log_n, r=8, p=1).derive(passphrase.encode())

@@ -35,7 +35,7 @@ def sign_request(key_pem: bytes, csr_pem: bytes) -> bytes:
 def verify_possession(
     ca_certificate_pem: bytes, certificate_pem: bytes, csr_pem: bytes, signature: bytes
 ) -> ProvenNode:
-    """Return the node that signed `csr_pem`. The validity period is for the caller to judge.
+    """Return the node that signed `csr_pem`. The caller checks the validity period.
 
     Raises:
         PermissionDenied: the certificate is not a node certificate issued by this CA, or the

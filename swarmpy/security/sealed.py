@@ -1,7 +1,7 @@
-"""Seals a node's small files with its own keys: a stolen disk shows their lengths and no more.
+"""Encrypts a node's small files with its data keys, so a stolen disk reveals only their sizes.
 
-Each writing has a key of its own, HKDF-SHA256 of the node's and a random salt of 32 bytes, so it
-does not matter how often files are written: no nonce can meet itself under one key.
+Each write uses its own key, derived with HKDF-SHA256 from a data key and a random 32-byte salt. No
+nonce is therefore reused under one key, however often files are written.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ FORMAT: Final = 1
 SALT_BYTES: Final = 32
 _INFO: Final = b"swarmpy node file, format 1"
 _NONCE: Final = bytes(12)
-"""Always the same: no key is used twice."""
+"""A constant nonce is safe because each derived key is used once."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seal:
-    """AES-256-GCM. A file opens under its own name and on its own node only."""
+    """AES-256-GCM encryption that binds a file to its name and its node."""
 
     keys: DataKeys = field(repr=False)
     node_id: str
     rng: random.Random = field(repr=False)
-    """Salts come from it: in production a `random.SystemRandom`."""
+    """Generates the salts. In production it must be a `random.SystemRandom`."""
 
     def close(self, plain: bytes, name: str) -> bytes:
-        """Return what may stand on a disk."""
+        """Encrypt the content of the file `name`."""
         key_id, salt = self.keys.newest_id, self.rng.randbytes(SALT_BYTES)
         sealed = self._cipher(key_id, salt).encrypt(_NONCE, plain, self._bound(name, key_id))
         return SealedFile(
@@ -45,7 +45,7 @@ class Seal:
         ).SerializeToString()
 
     def open(self, data: bytes, name: str) -> bytes:
-        """Return what was sealed. Raises StorageCorrupt."""
+        """Decrypt the content of the file `name`. Raises StorageCorrupt."""
         try:
             file = SealedFile.FromString(data)
         except DecodeError as error:
@@ -73,6 +73,6 @@ class Seal:
 
 def _damaged(name: str) -> StorageCorrupt:
     return StorageCorrupt(
-        f"{name} is damaged, or not this node's",
-        remedy="restore it, or take this node out of the swarm and join it anew",
+        f"{name} is damaged or belongs to another node",
+        remedy="restore it, or remove this node from the swarm and join it again",
     )

@@ -1,4 +1,4 @@
-"""The node's key as a systemd credential: systemd opens it for the service, and for nobody else."""
+"""Stores the node key as a systemd credential, which systemd decrypts only for the service."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from swarmpy.security.operator_keys import NODE_KEY
 
 NAME: Final = "swarmpy-key"
 STORE: Final = Path("/etc/credstore.encrypted") / NAME
-"""Where one that we made is, encrypted for this machine: its TPM, or root's own key."""
+"""The credential that SwarmPy creates, encrypted with the host's TPM or a root-only host key."""
 BYTES_MIN: Final = 32
 TIMEOUT_S: Final = 30.0
 
@@ -36,13 +36,13 @@ def passed() -> bytes | None:
     if len(data) < BYTES_MIN:
         raise InvalidInput(
             f"the credential {NAME} has {len(data)} bytes: expected {BYTES_MIN} or more",
-            remedy="make it of random bytes: systemd-creds encrypt --name=swarmpy-key",
+            remedy="create it from random bytes: systemd-creds encrypt --name=swarmpy-key",
         )
     return _key(data)
 
 
 def decrypted() -> bytes | None:
-    """Return the key in the credential that `make` stored, if this process may decrypt it.
+    """Return the key in the credential that `create` stored, if this process may decrypt it.
 
     This is for commands that root runs outside the unit.
     """
@@ -62,21 +62,21 @@ def decrypted() -> bytes | None:
 
 
 def make(rng: random.Random) -> bytes:
-    """Make a credential that only this machine can open, for the unit to load.
+    """Create a credential for the unit that only this host can decrypt.
 
     Raises:
-        WrongState: systemd-creds is not here, or refuses.
+        WrongState: systemd-creds is missing or fails.
     """
     program = shutil.which("systemd-creds")
     if program is None or not Path("/run/systemd/system").is_dir() or os.geteuid() != 0:
         raise WrongState(
-            "no systemd credential can be made here: it takes systemd 250 and root",
+            "cannot create a systemd credential: this requires systemd 250 or later and root",
             remedy="choose another source: --key-source file, keyring or passphrase",
         )
     if was_made():
         raise WrongState(
-            f"{STORE} exists: it may open another node's files",
-            remedy="swarmpy leave removes it with its node; or choose another source",
+            f"{STORE} already exists and may be the key of another node",
+            remedy="run swarmpy leave to remove that node and its key, or choose another source",
         )
     data = NODE_KEY.shown(NODE_KEY.create(rng)).encode()
     STORE.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -96,7 +96,7 @@ def make(rng: random.Random) -> bytes:
 
 
 def was_made() -> bool:
-    """Tell whether a credential of ours waits to be loaded by the unit."""
+    """Return whether SwarmPy has created a credential for the unit to load."""
     return STORE.exists()
 
 

@@ -1,7 +1,7 @@
-"""TLS 1.3 between nodes: one context for those who listen, two for those who dial.
+"""TLS 1.3 contexts for servers, clients and joining nodes.
 
-Asks for nothing but the three PEMs of a node, so that a small process need not load what else
-there is to know of certificates.
+They need only a node's three PEM strings, so small processes do not have to import the certificate
+code.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from swarmpy.linux import memory_file
 
 
 class Papers(Protocol):
-    """What a node shows of itself, as PEM, and whom it trusts."""
+    """A node's certificate, private key and trusted CA certificates, as PEM."""
 
     @property
     def certificate_pem(self) -> bytes: ...
@@ -27,22 +27,22 @@ class Papers(Protocol):
 
 
 def server_context(identity: Papers, protocols: Iterable[str]) -> ssl.SSLContext:
-    """Return a context that shows `identity` and checks a client's certificate if it has one.
+    """Return a server context that presents `identity` and verifies optional client certificates.
 
-    Whether a protocol needs a certificate is for the listener to say: the handshake agrees
-    on both at the same time.
+    The listener decides whether a protocol requires a client certificate, because the protocol is
+    negotiated in the same handshake.
     """
     context = _context(ssl.PROTOCOL_TLS_SERVER, protocols)
     context.verify_mode = ssl.CERT_OPTIONAL
-    context.num_tickets = 0  # links live for days: resuming them saves nothing
+    context.num_tickets = 0  # connections last for days, so session resumption saves nothing
     _trust_and_show(context, identity)
     return context
 
 
 def client_context(identity: Papers, protocol: str) -> ssl.SSLContext:
-    """Return a context for dialling a node of the swarm.
+    """Return a client context for connecting to a node of the swarm.
 
-    The caller names whom it expects: `server_hostname=node_name(node_id)`.
+    The caller specifies the expected node with `server_hostname=node_name(node_id)`.
     """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, [protocol])
     _trust_and_show(context, identity)
@@ -50,9 +50,9 @@ def client_context(identity: Papers, protocol: str) -> ssl.SSLContext:
 
 
 def join_context(protocol: str) -> ssl.SSLContext:
-    """Return a context that trusts anybody, for a node that knows no authority yet.
+    """Return a context without verification, for a joining node that has no CA certificate yet.
 
-    Nothing may be sent before `verify_offer` has accepted the other end.
+    Nothing may be sent before `verify_manager` has accepted the server.
     """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, [protocol])
     context.check_hostname = False
@@ -73,6 +73,6 @@ def _trust_and_show(context: ssl.SSLContext, identity: Papers) -> None:
 
 
 def show(context: ssl.SSLContext, key_pem: bytes, certificate_pem: bytes) -> None:
-    """Let a context show a certificate. Raises SSLError: the two do not belong together."""
+    """Load a certificate and its key into a context. Raises SSLError if they do not match."""
     with memory_file(key_pem + b"\n" + certificate_pem) as path:
         context.load_cert_chain(path)

@@ -1,11 +1,10 @@
-"""Join tokens: what a person carries from a manager to a new node.
+"""Join tokens, which an operator copies from a manager to a new node.
 
     SWMPY-1-worker-<CA digest>-<token id>-<secret>
 
-The digest (SHA-256 of the authority's certificate) lets the new node recognise the right
-swarm before it shows its secret. Numbers are in base 36, so a double click selects no less
-than a word and nothing needs quoting. The role is for people: what a token allows is what
-the managers stored with its id.
+The digest (SHA-256 of the CA certificate) lets the new node verify the swarm before it sends the
+secret. Numbers are in base 36, so a token is easy to select and needs no quoting. The role is
+informational: the managers store the authoritative role with the token id.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from swarmpy.ids import ALPHABET
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
 
 SECRET_BYTES: Final = 16
-"""Enough that guessing is hopeless; the hash needs no salt and no stretching then."""
+"""Too long to guess, so the hash needs no salt or key stretching."""
 LENGTH_MAX: Final = 256
 
 _WORDS: Final = {NODE_ROLE_WORKER: "worker", NODE_ROLE_MANAGER: "manager"}
@@ -31,23 +30,23 @@ _SHAPE: Final = re.compile(
     rf"SWMPY-1-(worker|manager)-([0-9a-z]{{{_DIGEST_WIDTH}}})-([0-9a-z]{{1,64}})"
     rf"-([0-9a-z]{{{_SECRET_WIDTH}}})"
 )
-_REMEDY: Final = "copy the whole token again, or make one on a manager: swarmpy token create"
+_REMEDY: Final = "copy the whole token again, or create one on a manager: swarmpy token create"
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token taken apart."""
+    """A parsed join token."""
 
     ca_digest: str
     """64 hex digits."""
     token_id: str
     secret: bytes = field(repr=False)
     role: NodeRole.ValueType = NODE_ROLE_WORKER
-    """What its maker said it is for; the managers decide."""
+    """The role in the token's text. It is informational; the managers decide."""
 
 
 def mint(role: NodeRole.ValueType, ca_digest: str, token_id: str, secret: bytes) -> str:
-    """Return the token as people see it. `ca_digest` is 64 hex digits, `secret` 16 bytes."""
+    """Return the text of a token. `ca_digest` is 64 hex digits, and `secret` is 16 bytes."""
     assert len(secret) == SECRET_BYTES, f"a secret has {SECRET_BYTES} bytes"
     assert len(ca_digest) == 64, "a digest has 64 hex digits"
     digest = _base36(int(ca_digest, 16), _DIGEST_WIDTH)
@@ -56,39 +55,39 @@ def mint(role: NodeRole.ValueType, ca_digest: str, token_id: str, secret: bytes)
 
 
 def parse(text: str) -> Token:
-    """Take a token apart.
+    """Parse a join token.
 
     Raises:
-        TokenRefused: it is not one, or not whole.
+        TokenRefused: it is malformed or incomplete.
     """
     text = text.strip()
     if not text.startswith("SWMPY-"):
-        raise TokenRefused("this is no join token: it lacks SWMPY-1 in front", remedy=_REMEDY)
+        raise TokenRefused("invalid join token: it must start with SWMPY-1", remedy=_REMEDY)
     if not text.startswith("SWMPY-1-"):
         raise TokenRefused(
-            "this join token is of a newer kind than this swarmpy knows",
+            "this join token has a newer format than this version of swarmpy supports",
             remedy="install the version of swarmpy that the managers run",
         )
     match = _SHAPE.fullmatch(text) if len(text) <= LENGTH_MAX else None
     if match is None:
-        raise TokenRefused("this join token is not complete", remedy=_REMEDY)
+        raise TokenRefused("this join token is incomplete", remedy=_REMEDY)
     word, digest, token_id, proof = match.groups()
     try:
         ca_digest = int(digest, 36).to_bytes(32, "big").hex()
         secret = int(proof, 36).to_bytes(SECRET_BYTES, "big")
     except OverflowError as error:
-        raise TokenRefused("this join token was changed on its way", remedy=_REMEDY) from error
+        raise TokenRefused("this join token is corrupted", remedy=_REMEDY) from error
     role = NODE_ROLE_MANAGER if word == "manager" else NODE_ROLE_WORKER
     return Token(ca_digest, token_id, secret, role)
 
 
 def hash_secret(secret: bytes) -> bytes:
-    """Return what is stored instead of a secret: its SHA-256."""
+    """Return the SHA-256 of a secret, which is stored in its place."""
     return hashlib.sha256(secret).digest()
 
 
 def matches(secret: bytes, secret_hash: bytes) -> bool:
-    """Return whether a secret is the one stored; takes as long for a wrong one."""
+    """Compare a secret with a stored hash in constant time."""
     return hmac.compare_digest(hash_secret(secret), secret_hash)
 
 

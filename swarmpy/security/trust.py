@@ -49,4 +49,4 @@ def _parse(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError as error:
-        raise InvalidInput("a certificate cannot be read") from error
+        raise InvalidInput("cannot parse the certificate") from error

@@ -69,7 +69,7 @@ def unable() -> None:
 def test_a_kernel_without_nftables_balances_by_ipvs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked_for: str, name: str, why: str
 ) -> None:
-    monkeypatch.setattr(data_plane, "TRIALS", {"nftables": unable, "ipvs": lambda: None})
+    monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable, "ipvs": lambda: None})
     if name:
         assert choose(settings(tmp_path, data_plane=asked_for)) == Choice(name, why)
         return
@@ -95,7 +95,7 @@ def test_a_daemon_that_may_not_change_the_network_takes_the_mesh_router(tmp_path
 def test_no_node_is_made_that_could_not_have_what_was_asked_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(data_plane, "TRIALS", {"nftables": unable})
+    monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable})
     here = {"listen_address": "127.0.0.37", "runtime": "process", "data_plane": "nftables"}
     with pytest.raises(WrongState, match="cannot use nftables: no module"):
         check_place(settings(tmp_path / "new", **here), LocalDisk())

@@ -1,0 +1,1 @@
+"""Cluster-wide settings, gossip tuning and keys, and protocol versions."""

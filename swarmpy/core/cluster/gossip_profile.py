@@ -1,8 +1,8 @@
-"""Every number that gossip turns on, with its formula and what raising it costs.
+"""Gossip tuning parameters, with their formulas and trade-offs.
 
-N is the number of members believed alive, log10 N at least 1. One profile holds for a whole swarm:
-whoever is the first to be certain of a death has decided it for all, so a few impatient members
-would make all others' patience void.
+N is the number of members considered alive, and log10 N is at least 1. A swarm uses one profile on
+all nodes: the first member to declare a death decides for all, so a few members with short timeouts
+would override the longer timeouts of the others.
 """
 
 from __future__ import annotations
@@ -17,100 +17,125 @@ from swarmpy.errors import InvalidInput
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The defaults suit nodes within 100 ms of each other.
+    """Gossip timing and limits. The defaults suit nodes within 100 ms of each other.
 
-    A node that dies is suspected after e/(e-1) probe_interval_s on average. When two others
-    confirm it, it is declared dead suspicion_min_s later if its process is gone, and silence_min_s
-    later if its host is, or the way to it. All know a second after.
+    A failed node is suspected after e/(e-1) probe_interval_s on average. If two other members
+    confirm the suspicion, it is declared dead after suspicion_min_s if its process has exited, or
+    after silence_min_s if its host is down or unreachable. All members know within another second.
     """
 
     probe_interval_s: float = 0.5
-    """One member is asked for a sign of life in each, in random order, all before any twice;
-    times (1 + health). Raised: deaths are found later in proportion; lowered: more bytes (a
-    probe is 165 bytes) and more false suspicions."""
+    """SWIM's protocol period, multiplied by (1 + health). One member is probed per period, in
+    shuffled round-robin order. Higher: failures are detected proportionally later. Lower: more
+    traffic (a probe is 165 bytes) and more false suspicions.
+    """
     ack_timeout_s: float = 0.25
-    """After this without an ack, others are asked and a stream is tried. Raised: less is left of
-    the interval for them; lowered below the round trip: every probe costs five."""
+    """Time to wait for an ack before trying indirect probes and TCP. Higher: less of the period is
+    left for those. Below the round-trip time, every probe costs five.
+    """
     indirect_probes: int = 3
-    """Members asked to probe on our behalf. A probe fails wrongly with probability about
-    2p(4p)^k at loss p. Raised: more bytes for each failed probe."""
+    """The number of members that probe on this node's behalf (k). At loss rate p, a probe fails
+    wrongly with a probability of about 2p(4p)^k. Higher: more traffic per failed probe.
+    """
     nack_fraction: float = 0.8
-    """Of ack_timeout_s, after which a helper says that it got no answer. Raised: nacks come
-    after the probe has ended, and count as missing."""
+    """The fraction of ack_timeout_s after which an indirect prober sends a nack. Higher: nacks
+    arrive after the probe has ended and count as missing.
+    """
     health_max: int = 7
-    """Health counts our own missed duties: probes and timers slow down by (1 + health). Raised:
-    a slow node does less harm, and takes longer to find others' deaths."""
+    """Limit on Lifeguard's local health score; probes slow down by (1 + health). Higher: an
+    overloaded node does less harm, but takes longer to detect failures.
+    """
 
     suspicion_multiplier: float = 4.0
-    """suspicion_min_s = this * log10 N * probe_interval_s. Raised: deaths are known later in
-    proportion; lowered to 3: six times as many false deaths when nodes are slow."""
+    """suspicion_min_s = this * log10 N * probe_interval_s. Higher: deaths are declared
+    proportionally later. At 3, slow nodes cause six times as many false positives.
+    """
     stillness_s: float = 6.0
-    """silence_min_s = max(this, suspicion_min_s): how long a confirmed suspicion lasts of a member
-    that does not refuse connections, but is silent. Whoever stands still for a second less is not
-    declared dead: stopped, swapping, moved to another host. Raised: lost hosts are found later in
-    small swarms, up to this; lowered below suspicion_min_s, of 6 s at N = 1,000: no effect."""
+    """silence_min_s = max(this, suspicion_min_s): the timeout of a confirmed suspicion if the
+    member is unresponsive but does not refuse connections. A pause (stopped, swapping, live
+    migration) of up to a second less is tolerated. Higher: small swarms detect lost hosts later. It
+    has no effect below suspicion_min_s, which is 6 s at N = 1,000.
+    """
     suspicion_max_factor: float = 6.0
-    """suspicion_max_s = max(this * suspicion_min_s, silence_min_s): how long a suspicion lasts
-    that nobody confirms. Raised: a cut-off node blames others later."""
+    """suspicion_max_s = max(this * suspicion_min_s, silence_min_s): the timeout of an unconfirmed
+    suspicion. Higher: an isolated node declares others dead later.
+    """
     confirmations: int = 2
-    """So many other members' suspicions bring the timeout from max to min:
-    max - (max - min) * log(c + 1) / log(this + 1). Raised: slower when few members probe."""
+    """The number of independent confirmations that reduce the timeout from max to min: max - (max -
+    min) * log(c + 1) / log(this + 1). Higher: slower when few members probe.
+    """
     tells_suspects: bool = True
-    """Pings and acks tell a member what is believed of it, that it can refute at once. False
-    only shows what that is worth."""
+    """Lifeguard's buddy system: pings and acks notify a suspect, so that it can refute at once.
+    Disable it only to measure its effect.
+    """
     mass_fraction: float = 0.3
-    """When more than this part of the members vanish at once, the fault may be ours: their
-    deaths are believed here and told to nobody. Raised: a small part of a partition tells the
-    large one that it is dead; lowered: real deaths of many stay uncertain."""
+    """If more than this fraction of the members fail at once, the problem may be local, and the
+    deaths are not broadcast. Higher: the minority side of a partition announces the deaths of the
+    majority. Lower: real mass failures stay uncertain.
+    """
 
     gossip_interval_s: float = 0.2
-    """While there is something to tell, so often. Raised: all spreads slower in proportion."""
+    """The interval between gossip rounds while broadcasts are queued. Higher: updates spread
+    proportionally more slowly.
+    """
     gossip_fanout: int = 3
-    """Members told each time. Raised: faster, and more bytes."""
+    """Members contacted per gossip round. Higher: faster dissemination and more traffic."""
     retransmit_multiplier: int = 4
-    """A rumour is sent this * ceil(log10(N + 1)) times by each member. Raised: more bytes;
-    lowered: more members miss it and wait for a digest."""
+    """Each member transmits a broadcast this * ceil(log10(N + 1)) times. Higher: more traffic.
+    Lower: more members miss it and depend on anti-entropy.
+    """
     lone_rumours: int = 6
-    """With more than this waiting, each is sent `crowd_sends` times and digests do the rest.
-    Raised: bursts clog the packets; lowered: two changes at once spread as slowly as many."""
+    """With more queued broadcasts than this, each is sent only `burst_retransmits` times and
+    anti-entropy does the rest. Higher: bursts saturate the packets. Lower: two concurrent changes
+    spread as slowly as a burst.
+    """
     crowd_sends: int = 3
-    """Raised: bytes for each change of a burst, in proportion."""
+    """Transmissions per broadcast during a burst. Higher: proportionally more traffic."""
     rumours_waiting: int = 128
-    """Of members and of endpoints each; the oldest are dropped, which digests then find.
-    Raised: more memory, and bytes told after everybody knows."""
+    """Capacity of each broadcast queue (members and endpoints). The oldest entries are dropped and
+    left to anti-entropy. Higher: more memory, and more redundant traffic.
+    """
     told_dead_s: float = 30.0
-    """The dead are told rumours for so long, so that one who lives can say so."""
+    """How long dead members still receive gossip, so that a live one can refute its death."""
     retry_interval_s: float = 1.0
-    """A dead member is tried again so often; times N / (4 * dead) when that is more, so that a
-    dead node is asked four times a second by all together. Raised: partitions heal later."""
+    """The interval between pings to dead members, multiplied by N / (4 * dead) if that exceeds 1,
+    so that a dead node gets four pings a second in total. Higher: partitions heal later.
+    """
 
     digest_interval_s: float = 1.0
-    """A member hears our digest at least so often. Raised: what was missed is found later."""
+    """The longest interval between digests. Higher: missed updates are repaired later."""
     digest_busy_s: float = 0.2
-    """The same while something changes. Raised: bursts spread slower in proportion."""
+    """The digest interval while state is changing. Higher: bursts spread proportionally more
+    slowly.
+    """
     busy_s: float = 1.0
-    """Something changes for so long after the last change."""
+    """How long after the last change the state still counts as changing."""
     recent_s: float = 60.0
-    """Changes up to this age are compared one by one; what is older, by owners' sums. Raised:
-    longer lists; lowered: shorter absences need a stream."""
+    """Changes up to this age are compared individually, and older ones by per-owner checksums.
+    Higher: longer lists. Lower: shorter outages need a stream.
+    """
     recent_entries: int = 1024
-    """At most so many are compared one by one, the newest."""
+    """Limit on the changes that are compared individually; the newest are used."""
     stream_bytes: int = 32_768
-    """Differences of more than this travel on a stream. Raised: bursts of datagrams overrun
-    socket buffers."""
+    """Larger differences are sent over a stream. Higher: bursts of datagrams overflow socket
+    buffers.
+    """
     stream_retry_s: float = 2.0
-    """How long the answer of a stream is waited for before another is asked."""
+    """How long to wait for a response on a stream before trying another member."""
     streams_a_second: int = 8
-    """Full sets begun and answered. Raised: more work at once when many nodes come back."""
+    """Rate limit on state syncs, started and served. Higher: more load when many nodes return."""
     tombstone_s: float = 3600.0
-    """How long a removed endpoint is remembered: twice hidden_s, so that whoever still has the
-    endpoint has been told, or has dropped it. Raised: memory."""
+    """How long a tombstone is kept: twice hidden_s, so that every node has either received it or
+    dropped the endpoint. Higher: more memory.
+    """
     hidden_s: float = 1800.0
-    """Endpoints of an owner that is away are kept so long. Raised: memory; tombstone_s too."""
+    """How long the endpoints of a dead owner are kept. Higher: more memory, and tombstone_s must
+    grow too.
+    """
     members_max: int = 20_000
-    """More are not believed. Raised: memory that a broken sender could fill."""
+    """Further members are ignored. Higher: a faulty sender can fill more memory."""
     endpoints_max: int = 500_000
-    """The same for endpoints, tombstones included."""
+    """The same limit for endpoints, including tombstones."""
 
     def __post_init__(self) -> None:
         assert 0 < self.ack_timeout_s < self.probe_interval_s
@@ -122,24 +147,26 @@ class Profile:
         assert self.suspicion_max_factor >= 1
 
     def suspicion_bounds(self, alive: int) -> Bounds:
-        """Return how long a suspicion lasts."""
+        """Return the suspicion timeouts for a swarm with `alive` members."""
         low_s = self.suspicion_min_s(alive)
         silent_s = max(self.stillness_s, low_s)
         return Bounds(low_s, silent_s, max(self.suspicion_max_factor * low_s, silent_s))
 
     def suspicion_min_s(self, alive: int) -> float:
-        """Return how long a suspicion lasts that enough others confirm, being refused as well."""
+        """Return the timeout of a confirmed suspicion if the member refuses connections."""
         scale = max(1.0, math.log10(max(1, alive)))
         return self.suspicion_multiplier * scale * self.probe_interval_s
 
     def sends(self, alive: int) -> int:
-        """Return how often one of a few rumours is sent: 4 * ceil(log10(N + 1))."""
+        """Return the transmissions per broadcast outside a burst: 4 * ceil(log10(N + 1)) by
+        default.
+        """
         return self.retransmit_multiplier * math.ceil(math.log10(alive + 1))
 
 
 DEFAULT = Profile()
 LAN = replace(DEFAULT, probe_interval_s=1.0, ack_timeout_s=0.5)
-"""memberlist's pace: half the bytes of DEFAULT, deaths known after twice the time."""
+"""memberlist's LAN timing: half the traffic of DEFAULT, and twice the detection time."""
 WAN = replace(
     DEFAULT,
     probe_interval_s=3.0,
@@ -151,15 +178,15 @@ WAN = replace(
     digest_busy_s=0.5,
     stream_retry_s=5.0,
 )
-"""For round trips up to a second: deaths are known after half a minute."""
+"""For round-trip times of up to a second. Detecting a failure takes half a minute."""
 
 PROFILES: Final = {"default": DEFAULT, "lan": LAN, "wan": WAN}
 
 
 def check_profile(name: str) -> None:
-    """Raise InvalidInput unless there is a profile of this name."""
+    """Raise InvalidInput if no profile has this name."""
     if name not in PROFILES:
         raise InvalidInput(
-            f"gossip profile {name!r}: expected one of {', '.join(PROFILES)}",
-            remedy="take lan for fewer packets, wan when round trips take up to a second",
+            f"unknown gossip profile {name!r}: expected one of {', '.join(PROFILES)}",
+            remedy="use lan for less traffic, or wan if round trips take up to a second",
         )

@@ -1,25 +1,19 @@
-"""Says when the swarm's gossip keys change, in steps between which no packet is lost.
+"""Rotation of the swarm's gossip keys, and the WireGuard pre-shared keys derived from them.
 
-    [a, b*]  --12 h-->  [a, b*, c]  --10 min-->  [a, b, c*]  --10 min-->  [b, c*]      * seals
+Rotation takes several steps, so that no packet is lost (* marks the primary key, which encrypts):
 
-A key seals only when every node has had ten minutes to get it, and goes only when nobody has sealed
-with it for half a day: a node that was away from the managers meanwhile still hears the others, and
-is heard. A step is due when it is; a leader that comes late takes it late.
+    [a, b*]  --12 h-->  [a, b*, c]  --10 min-->  [a, b, c*]  --10 min-->  [b, c*]
 
-When a node is removed, all keys that it may know are distrusted, and go in steps of a minute:
+A key becomes primary only after all nodes have had ten minutes to receive it, and is dropped only
+after it has been unused for half a day. A node that was disconnected from the managers meanwhile
+can therefore still gossip. An overdue step is taken as soon as there is a leader.
+
+When a node is removed, all keys that it may know are distrusted and replaced in one-minute steps:
 
     [a, b*]  --at once-->  [a, b*, c]  --1 min-->  [a, b, c*]  --1 min-->  [c*]
 
-Who is away from the managers for longer gossips again when it has heard from one. If nodes are
-removed again and again, steps that are due come before new keys, so that they come to an end.
-
-Says which of the swarm's keys goes into the handshakes of two nodes' tunnel.
-
-WireGuard takes one pre-shared key for each peer, and nodes do not hear of a new primary key at the
-same moment: one may be away from managers for hours. So each tells by gossip how far it is, and two
-use the older of their primary keys, which the ring of the other one still has (gossip_keys.py).
-
-Source: Donenfeld, WireGuard: Next Generation Kernel Network Tunnel, 5.2.
+A node that is disconnected for longer can gossip again once it reaches a manager. If nodes are
+removed repeatedly, pending steps come before new keys, so that each rotation completes.
 """
 
 from __future__ import annotations
@@ -34,21 +28,29 @@ from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
 
 
 def preshared_keys(ring: GossipKeyRing, members: Iterable[GossipMember]) -> dict[str, bytes]:
-    """Return 32 bytes by node id; none for a node that is further behind than the ring reaches."""
-    derived = {one.id: hmac.digest(one.key, b"swarmpy tunnel", "sha256") for one in ring.keys}
-    agreed = {one.node_id: min(one.key_id, ring.primary_id) for one in members}
+    """Return the 32-byte WireGuard pre-shared key for each peer, by node id.
+
+    WireGuard takes one pre-shared key per peer, and nodes learn of a new primary key at different
+    times, possibly hours apart. So each node gossips its primary key id, and a pair uses the older
+    of the two, which is still in the other's ring. Peers whose key has left the ring are omitted.
+
+    Source: Donenfeld, WireGuard: Next Generation Kernel Network Tunnel, 5.2.
+    """
+    derived = {key.id: hmac.digest(key.key, b"swarmpy tunnel", "sha256") for key in ring.keys}
+    agreed = {member.node_id: min(member.key_id, ring.primary_id) for member in members}
     return {node_id: derived[key_id] for node_id, key_id in agreed.items() if key_id in derived}
 
 
 KEYS_MAX: Final = 3
 KEY_BYTES: Final = 32
 ROTATE_EVERY_MS: Final = 12 * 3600 * 1000
-"""Raised: a key that was stolen is good for longer, and more packets share it."""
+"""Higher: a stolen key stays valid for longer, and more packets share one key."""
 SPREAD_MS: Final = 10 * 60 * 1000
-"""How long a step takes to be everywhere. Raised: nodes may be away from managers for longer
-while keys change; lowered below what an agent takes to reconnect: packets are lost."""
+"""Time allowed for a step to reach all nodes. Higher: nodes may be disconnected from the managers
+for longer during a rotation. Below an agent's reconnect time, packets are lost.
+"""
 SPREAD_SOON_MS: Final = 60 * 1000
-"""The same while keys are distrusted. Raised: a node that was removed hears for longer."""
+"""The same while keys are distrusted. Higher: a removed node can decrypt gossip for longer."""
 
 
 class _Step(Enum):
@@ -58,13 +60,13 @@ class _Step(Enum):
 
 
 def first_ring(key: bytes, now_ms: int) -> GossipKeyRing:
-    """Return what a new swarm begins with."""
+    """Return the initial key ring of a new swarm."""
     assert len(key) == KEY_BYTES
     return GossipKeyRing(keys=[GossipKey(id=1, key=key)], primary_id=1, changed_at_ms=now_ms)
 
 
 def distrusted(ring: GossipKeyRing) -> GossipKeyRing:
-    """Return the ring after a node was removed that may know all of its keys."""
+    """Return the ring with all current keys distrusted, for use after a node is removed."""
     after = GossipKeyRing()
     after.CopyFrom(ring)
     if ring.keys:
@@ -78,9 +80,9 @@ def due_at_ms(ring: GossipKeyRing) -> int:
 
 
 def next_ring(ring: GossipKeyRing, fresh: bytes, now_ms: int) -> GossipKeyRing | None:
-    """Return the ring after the step that is due; None when none is.
+    """Return the ring after the next rotation step, or None if no step is due.
 
-    `fresh` is a key that may be added.
+    `new_key` is used if the step adds a key.
     """
     if not ring.keys:
         return first_ring(fresh, now_ms)
@@ -107,14 +109,14 @@ def next_ring(ring: GossipKeyRing, fresh: bytes, now_ms: int) -> GossipKeyRing |
 
 
 def _next_step(ring: GossipKeyRing) -> tuple[_Step, int]:
-    """Return what comes next, and how long after the last change."""
+    """Return the next step and its delay after the last change, in milliseconds."""
     newest_id = ring.keys[-1].id
     spread_ms = SPREAD_SOON_MS if ring.distrusted_id else SPREAD_MS
     is_full = len(ring.keys) == KEYS_MAX
     if ring.primary_id != newest_id:
         return _Step.SEAL, spread_ms
     if ring.distrusted_id == newest_id:
-        # The oldest makes room for it, with which nobody must seal any more.
+        # Adding to a full ring evicts the oldest key, so wait until no node encrypts with it.
         return _Step.ADD, spread_ms if is_full else 0
     if ring.distrusted_id or is_full:
         return _Step.DROP, spread_ms

@@ -18,7 +18,10 @@ DISPATCHER: Final = "dispatcher"
 GOSSIP: Final = "gossip"
 TUNNEL: Final = "tunnel"
 
-UPGRADE_REMEDY: Final = "install SwarmPy releases with a protocol version in common on both nodes; see docs/operations/upgrades.md"
+UPGRADE_REMEDY: Final = (
+    "install SwarmPy releases with a protocol version in common on both nodes; "
+    "see docs/operations/upgrades.md"
+)
 
 
 class VersionRange(NamedTuple):

@@ -1,4 +1,4 @@
-"""The settings of a swarm: what they may be, and how some of them change."""
+"""Validation and merging of cluster settings."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ def certificate_grace_s(spec: ClusterSpec) -> float:
 
 
 def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
-    """Change what `settings` has, and nothing else: lists and messages as a whole."""
+    """Overwrite the fields of `spec` that are set in `settings`, replacing lists and messages
+    whole.
+    """
     for field, _ in settings.ListFields():
         spec.ClearField(field.name)  # type: ignore[arg-type]
     spec.MergeFrom(settings)
@@ -36,18 +38,18 @@ def take_over(spec: ClusterSpec, settings: ClusterSpec) -> None:
 
 
 def check_settings(settings: ClusterSpec, faults: Faults) -> None:
-    """Note what a swarm cannot be told."""
+    """Record a validation error for each invalid cluster setting."""
     check_strategy(settings.strategy, faults)
     check_rebalance(settings.rebalance, faults.under("rebalance"))
     check_acme(settings.acme, faults.under("acme"))
     if (profile := settings.gossip_profile) and profile not in PROFILES:
         known = f"one of {', '.join(PROFILES)}"
-        faults.add("gossip_profile", f"is {profile!r}", known, "take lan for fewer packets")
+        faults.add("gossip_profile", f"is {profile!r}", known, "use lan for less traffic")
     if settings.heartbeat_s:
         least, most = HEARTBEAT_MIN_S, HEARTBEAT_MAX_S
         faults.check_number("heartbeat_s", settings.heartbeat_s, least, most)
     faults.check_number("task_history", settings.task_history, 0, HISTORY_MAX)
-    if settings.node_certificate_ttl_s:  # nodes look once an hour whether theirs is old
+    if settings.node_certificate_ttl_s:  # nodes renew at most once an hour
         least, most = DAY_S, 3650 * DAY_S
         faults.check_number("node_certificate_ttl_s", settings.node_certificate_ttl_s, least, most)
     grace_s = settings.node_certificate_grace_s
@@ -57,7 +59,7 @@ def check_settings(settings: ClusterSpec, faults: Faults) -> None:
             check_host(f"shared_hosts[{number}]", host, faults)
     if (level := settings.default_pod_security) and level not in LEVELS:
         known = f"one of {', '.join(LEVELS)}"
-        faults.add("default_pod_security", f"is {level!r}", known, "correct it")
+        faults.add("default_pod_security", f"is {level!r}", known, "use one of these levels")
     _check_pools(list(settings.address_pools), faults)
 
 
@@ -66,17 +68,18 @@ def _check_pools(texts: list[str], faults: Faults) -> None:
     for number, text in enumerate(texts):
         try:
             pools.append(ipaddress.IPv4Network(text))
-        except ValueError as wrong:
+        except ValueError as error:
             expected = "an IPv4 network such as 10.48.0.0/12"
-            faults.add(f"address_pools[{number}]", f"is {text!r} ({wrong})", expected, "correct it")
+            faults.add(f"address_pools[{number}]", f"is {text!r} ({error})", expected, "correct it")
             continue
         if pools[-1].prefixlen > CUT_BITS:
             faults.add(
                 f"address_pools[{number}]",
                 f"is {text}",
-                f"a /{CUT_BITS} at least, for one network",
-                "take a larger one",
+                f"at least a /{CUT_BITS}, the size of one network",
+                "use a larger pool",
             )
-    for one, other in combinations(pools, 2):
-        if one.overlaps(other):
-            faults.add("address_pools", f"has {one} and {other}", "none within another", "drop one")
+    for first, second in combinations(pools, 2):
+        if first.overlaps(second):
+            found = f"has {first} and {second}"
+            faults.add("address_pools", found, "pools that do not overlap", "remove one of them")

@@ -1,15 +1,15 @@
-"""How long a member that does not answer has to say that it lives.
+"""The suspicion timer: how long a suspect has to refute the suspicion before it is declared dead.
 
-A dead process and one that stands still are told apart by what a connection to them meets. The
-kernel of a host refuses it at once when nobody listens; for a stopped process it accepts it, and
-then there is silence, as there is from a host that is lost. So who is refused may be declared dead
-soon, and who is silent has the time to wake up.
+A TCP connection distinguishes a crashed process from a paused one. The kernel refuses it at once if
+nothing listens. For a stopped process it accepts the connection, which then gets no response, as
+with a host that is down. So a member that refuses connections can be declared dead sooner, and an
+unresponsive one gets time to resume.
 
-One member that is refused everywhere, by a firewall of its own, must not make this of somebody's
-pause: it takes as many other members that were refused as it takes to confirm a suspicion, and
-only who was refused itself acts upon it.
+One node whose own firewall rejects all connections must not turn another's pause into a death. The
+short timeout therefore applies only on a node that was refused itself, and only if as many other
+members were refused as it takes to confirm a suspicion.
 
-Source: Lifeguard (arXiv 1707.00788), and hashicorp/memberlist; the refusals are our own.
+Source: Lifeguard (arXiv 1707.00788) and hashicorp/memberlist. Neither uses refused connections.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from dataclasses import dataclass
 
 
 def timeout_s(low_s: float, high_s: float, confirmed: int, needed: int) -> float:
-    """Return high_s when nobody confirms, low_s when `needed` others do, in between by log."""
+    """Interpolate logarithmically from `high_s` (no confirmations) to `low_s` (`needed`
+    of them).
+    """
     if needed <= 0:
         return low_s
     part = math.log(confirmed + 1) / math.log(needed + 1)
@@ -28,23 +30,23 @@ def timeout_s(low_s: float, high_s: float, confirmed: int, needed: int) -> float
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """How long a suspicion lasts."""
+    """The timeouts of a suspicion, in ascending order."""
 
     refused_s: float
-    """Of whom enough were refused, this node among them."""
+    """Applies if enough members, including this node, had their connections refused."""
     silent_s: float
-    """At least `refused_s`: of whom enough say that it is silent."""
+    """Applies if enough members confirm the suspicion."""
     high_s: float
-    """At least `silent_s`: of whom nobody else says so."""
+    """Applies if no other member confirms the suspicion."""
 
 
 class Suspicion:
-    """One suspicion of one member. Its deadline only ever comes nearer."""
+    """The timer for one suspect. Its deadline can only move earlier."""
 
     __slots__ = ("_bounds", "_me", "_needed", "_refused", "_sources", "_started")
 
     def __init__(self, me: str, now: float, bounds: Bounds, needed: int) -> None:
-        """`me` is whose suspicion it is; nobody has confirmed it so far, `me` included."""
+        """`me` is this node's id. The suspicion starts with no sources, not even `me`."""
         assert bounds.refused_s <= bounds.silent_s <= bounds.high_s
         self._me = me
         self._bounds = bounds
@@ -55,12 +57,12 @@ class Suspicion:
 
     @property
     def confirmed(self) -> bool:
-        """Whether as many others as are needed said so: none where nobody could."""
+        """Whether the required number of other members, which may be zero, have confirmed it."""
         return len(self._sources) > self._needed
 
     @property
     def is_refused(self) -> bool:
-        """Whether this node and as many others as are needed were refused."""
+        """Whether this node and the required number of other members were refused."""
         return self._me in self._refused and len(self._refused) > self._needed
 
     @property
@@ -71,7 +73,9 @@ class Suspicion:
         return self._started + timeout_s(low_s, bounds.high_s, confirmed, self._needed)
 
     def confirm(self, source: str, *, refused: bool = False) -> bool:
-        """Return whether this may bring the end nearer, and is therefore worth telling on."""
+        """Add a confirmation. Return whether it may shorten the timeout and should be
+        rebroadcast.
+        """
         is_news = _admit(self._sources, source, self._needed)
         if refused and (source == self._me or len(self._refused) <= self._needed):
             is_news |= source not in self._refused
@@ -79,12 +83,12 @@ class Suspicion:
         return is_news
 
     def was_refused(self, source: str) -> bool:
-        """Whether this source said that it was refused."""
+        """Return whether this source reported a refused connection."""
         return source in self._refused
 
 
 def _admit(sources: set[str], source: str, needed: int) -> bool:
-    """Add a source; False when it is there, or enough others are."""
+    """Add a source. Return False if it is a duplicate or there are enough already."""
     if source in sources or len(sources) > needed:
         return False
     sources.add(source)

@@ -1,0 +1,1 @@
+"""Node readiness conditions and the checks of `swarmpy doctor`."""

@@ -1,7 +1,4 @@
-"""The doctor check for accounts to which no Pod Security Standard applies.
-
-Finds the nodes that the leader refuses because of their protocol versions, for `doctor`.
-"""
+"""Cluster-wide checks of `swarmpy doctor`: protocol versions and Pod Security Standards."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ TIMEOUT_S = 5.0
 
 
 def incompatibilities(socket_path: Path) -> list[str]:
-    """Return the reason for each refused node.
+    """Return the reason for each node that the leader refuses because of its protocol versions.
 
     The list is empty on a worker and without a leader, because neither can list nodes.
     """
@@ -45,7 +42,10 @@ NAMES_SHOWN = 3
 
 
 def pod_security_warnings(settings: Settings) -> list[str]:
-    """Return the warning, if any. Only a manager that can read the cluster state gives one."""
+    """Return a warning if no Pod Security Standard applies to some accounts.
+
+    Only a manager that can read the cluster state returns one.
+    """
     if not answers(settings.socket_path):
         return []
     try:
@@ -57,14 +57,14 @@ def pod_security_warnings(settings: Settings) -> list[str]:
     more = f" and {len(users) - NAMES_SHOWN} more" if len(users) > NAMES_SHOWN else ""
     return [
         f"warning: no Pod Security Standard applies to {', '.join(users[:NAMES_SHOWN])}{more}, so "
-        "the right to create pods amounts to root on every node; to set one: "
+        "permission to create pods amounts to root on every node; to set one: "
         "swarmpy cluster update --default-pod-security baseline"
     ]
 
 
 def unconfined_accounts(view: View) -> list[str]:
-    """Return the accounts, other than cluster administrators, that live or have rights in a
-    namespace without a level.
+    """Return the accounts, other than cluster administrators, that belong to or have permissions in
+    a namespace without a Pod Security level.
     """
     if view.cluster.spec.default_pod_security:
         return []

@@ -1,4 +1,4 @@
-"""The reasons why a node may not be ready. Scripts match on them; see docs/operations/recovery.md."""
+"""The reasons why a node is not ready. Scripts match on them; see docs/operations/recovery.md."""
 
 from __future__ import annotations
 

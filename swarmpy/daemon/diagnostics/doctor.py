@@ -1,4 +1,4 @@
-"""`swarmpy doctor`: looks at this machine and says what would not work, and what to do."""
+"""`swarmpy doctor`: checks this host for problems and suggests fixes."""
 
 from __future__ import annotations
 
@@ -33,10 +33,11 @@ FREE_BYTES_MIN = 1 << 30
 FILES_MIN = 4096
 DNS_PORT = 53
 SPARE_ADDRESS = "127.83.53.1"
-"""Nobody listens on just this one: what is in use here is in use on every address."""
+"""Nothing binds this address specifically, so a conflict here means a wildcard listener."""
 NAMES_REMEDY = (
-    "run the daemon as root; and let another name server listen on its own addresses, not on all. "
-    "Until then containers find services only by the engine's names: docs/guides/service-discovery.md"
+    "run the daemon as root, and configure other DNS servers to listen on specific addresses "
+    "instead of all. Until then, containers can resolve services only through the engine's DNS: "
+    "docs/guides/service-discovery.md"
 )
 EXPIRES_SOON_S = 7 * 86400.0
 SETTLE_S = 5.0
@@ -45,7 +46,7 @@ SETTLE_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing looked at."""
+    """The result of one check. Its fields are the keys of the JSON and YAML output."""
 
     name: str
     ok: bool
@@ -54,7 +55,7 @@ class Finding:
 
 
 def check(settings: Settings) -> list[Finding]:
-    """Return what was found, in the order people should mend it."""
+    """Run all checks and return the results in the order in which problems should be fixed."""
     return [
         _python(),
         _engine(settings),
@@ -90,7 +91,7 @@ def _disk(settings: Settings) -> Finding:
         "disk",
         free >= FREE_BYTES_MIN,
         f"{free / (1 << 30):.1f} GiB free at {place}",
-        "make room: writes are refused when the disk is full",
+        "free some disk space: writes fail when the disk is full",
     )
 
 
@@ -102,7 +103,7 @@ def _open_files() -> Finding:
 
 
 def _names(settings: Settings) -> Iterator[Finding]:
-    """Yield whether a name server could answer on a network's gateway."""
+    """Check that the DNS server can listen on the gateway addresses of networks."""
     if settings.runtime == "process":
         return
     for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
@@ -114,7 +115,7 @@ def _names(settings: Settings) -> Iterator[Finding]:
                 yield Finding("names", ok=False, what=f"port {DNS_PORT}: {error.strerror}",
                               remedy=NAMES_REMEDY)  # fmt: skip
                 return
-    yield Finding("names", ok=True, what=f"port {DNS_PORT} of networks' gateways is free")
+    yield Finding("names", ok=True, what=f"port {DNS_PORT} is free on the network gateways")
 
 
 def _data_plane(settings: Settings) -> Finding:
@@ -132,7 +133,7 @@ def _data_plane(settings: Settings) -> Finding:
 def _overlays(settings: Settings) -> Iterator[Finding]:
     if needs_overlays(settings):
         why = why_unable(settings)
-        remedy = "containers reach only those of their own node until then: docs/guides/networks.md"
+        remedy = "until this is fixed, containers cannot reach other nodes: docs/guides/networks.md"
         yield Finding("overlay", ok=not why, what=why or "VXLAN", remedy=remedy)
         if not why:
             words = encryption()
@@ -140,22 +141,23 @@ def _overlays(settings: Settings) -> Iterator[Finding]:
                 "encryption",
                 ok=bool(words),
                 what=words or "the kernel has neither WireGuard nor /dev/net/tun",
-                remedy="modprobe wireguard, or modprobe tun; encrypted networks are refused here",
+                remedy="modprobe wireguard, or modprobe tun; until then, "
+                "encrypted networks cannot be used",
             )
             why = isolation_fault()
             yield Finding(
                 "isolation",
                 ok=not why,
                 what=why or "nftables",
-                remedy="install nftables (apt install nftables); until then networks are kept "
-                "apart by the engine's own rules, which by default are for IPv4 alone",
+                remedy="install nftables (apt install nftables); until then, networks are isolated "
+                "only by the engine's rules, which by default cover only IPv4",
             )
 
 
 def _node(settings: Settings) -> Iterator[Finding]:
     if not is_member(settings.state_dir):
         yield from _ports(settings)
-        yield Finding("node", ok=True, what="in no swarm yet; swarmpy init or swarmpy join")
+        yield Finding("node", ok=True, what="not in a swarm yet; run swarmpy init or swarmpy join")
         return
     settings = load(settings.state_dir, LocalDisk())
     daemon = _daemon(settings)
@@ -174,7 +176,7 @@ def _addresses(settings: Settings) -> Iterator[Finding]:
         yield Finding("address", ok=False, what=one.message, remedy=one.remedy)
     if not conditions:
         address = settings.advertise_address
-        nat = "is not on this host, which is right only behind NAT"
+        nat = "is not on this host, which is correct only behind NAT"
         where = "is on this host" if is_on_host(address) else nat
         yield Finding("address", ok=True, what=f"{address} {where}")
 
@@ -202,7 +204,7 @@ def _ports(settings: Settings) -> Iterator[Finding]:
                 probe.bind((settings.listen_address, port))
             except OSError as error:
                 yield Finding(f"port {port}", ok=False, what=str(error.strerror),
-                              remedy="stop what uses it, or choose another port")  # fmt: skip
+                              remedy="stop the program using it, or use another port")  # fmt: skip
             else:
                 yield Finding(f"port {port}", ok=True, what="free")
 
@@ -211,12 +213,12 @@ def _daemon(settings: Settings) -> Finding:
     if answers(settings.socket_path):
         if _is_locked(settings):
             return Finding("daemon", ok=False, what="is locked", remedy="swarmpy unlock")
-        return Finding("daemon", ok=True, what=f"answers on {settings.socket_path}")
+        return Finding("daemon", ok=True, what=f"listening on {settings.socket_path}")
     pid = running_pid(settings.state_dir)
-    remedy = "read " + (
+    remedy = "check " + (
         "journalctl -u swarmpy" if systemd.runs() else str(settings.state_dir / "daemon.log")
     )
-    what = f"process {pid} does not answer" if pid else "does not run"
+    what = f"process {pid} is not responding" if pid else "is not running"
     return Finding("daemon", ok=False, what=what, remedy=remedy)
 
 
@@ -246,5 +248,5 @@ def _certificate(settings: Settings) -> Finding:
         "certificate",
         left_s > EXPIRES_SOON_S,
         f"node {identity.node_id}, {left_s / 86400:.0f} days left",
-        "the node renews it while it reaches a manager: check the daemon's log",
+        "the node renews it when it can reach a manager; check the daemon's log",
     )

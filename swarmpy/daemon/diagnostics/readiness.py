@@ -1,4 +1,4 @@
-"""Waits for the daemon of this machine to report that its node is ready."""
+"""Waits for the local daemon to report that its node is ready."""
 
 from __future__ import annotations
 
@@ -41,5 +41,5 @@ def _status(settings: Settings) -> GetStatusResponse | None:
         return LocalClient(settings.socket_path).status()
     except (Unavailable, TimedOut):  # also for a moment after an unlock or a change of role
         where = "journalctl -u swarmpy" if systemd.runs() else log_file(settings.state_dir)
-        silent = condition(Reason.STARTING, "the daemon does not answer", f"read {where}")
+        silent = condition(Reason.STARTING, "the daemon is not responding", f"check {where}")
         return GetStatusResponse(conditions=[silent])

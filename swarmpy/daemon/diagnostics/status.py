@@ -24,10 +24,10 @@ Source = Callable[[], Iterable[NodeCondition]]
 
 
 class NodeStatus:
-    """Asks the node's components on demand, so a resolved condition is never reported."""
+    """Queries the node's components on demand, so a resolved condition is never reported."""
 
     def __init__(self, clock: Clock, sources: Iterable[Source]) -> None:
-        """`sources` are the local causes; the agent's session is judged after them."""
+        """`sources` are the local causes; the agent's session is checked after them."""
         self._clock = clock
         self._sources = list(sources)
         self._session: SessionState | None = None
@@ -49,7 +49,7 @@ class NodeStatus:
         self._session, self._runtime = session, runtime
 
     def forget_agent(self) -> None:
-        """Stop asking the runtime, which is about to be closed."""
+        """Stop querying the runtime, which is about to be closed."""
         self._session = self._runtime = None
 
     async def get(self) -> GetStatusResponse:
@@ -61,7 +61,7 @@ class NodeStatus:
     async def run(self) -> None:
         """Log conditions until cancelled."""
         while True:
-            # The agent logs an unavailable engine itself; ask only when it may be the cause.
+            # The agent logs an unavailable engine itself; check it only when it may be the cause.
             is_connected = self._session is not None and self._session.is_connected
             self._log(self._collect([] if is_connected else await self._engine()))
             await self._clock.sleep(CHECK_S)
@@ -118,7 +118,7 @@ def session_conditions(session: SessionState) -> Iterator[NodeCondition]:
         tried = f" (tried {', '.join(sorted(session.failures))})" if session.failures else ""
         yield condition(
             Reason.MANAGER_UNREACHABLE,
-            f"the leader has not answered{tried}",
+            f"the leader has not responded{tried}",
             "start the managers and check that their API port is reachable; if their addresses "
             "have changed: swarmpy start --manager ADDRESS",
         )

@@ -1,0 +1,1 @@
+"""A node's keys and certificate: key sources, key files, autolock and renewal."""

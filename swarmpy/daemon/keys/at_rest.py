@@ -1,4 +1,4 @@
-"""A manager whose daemon does not manage: its files opened with its keys, for backup and rescue."""
+"""Opens a manager's files without a running manager, for backups and disaster recovery."""
 
 from __future__ import annotations
 
@@ -23,31 +23,31 @@ from swarmpy.store.store import Store
 
 @dataclass(frozen=True, slots=True)
 class ManagerAtRest:
-    """Opened with what the operator gave."""
+    """A manager's unlocked state directory."""
 
     settings: Settings
     identity: StoredIdentity
     offline: Offline
     unlock_key: str
-    """As it was typed; "" while autolock is off."""
+    """The unlock key as the user entered it, or "" if autolock is off."""
 
     def read(self) -> tuple[Store, int, Members]:
-        """Return the state, the last term and the members, as far as this manager had them.
+        """Return this manager's copy of the state, the last term and the Raft members.
 
         Raises:
-            StorageCorrupt: the log cannot be trusted.
+            StorageCorrupt: the log is damaged.
         """
         store = new_store()
         term, members = self.offline.read_into(store)
         if not len(store.view.clusters):
             raise WrongState(
-                f"{self.settings.state_dir} holds no swarm yet",
-                remedy="start the daemon: it joins or founds the swarm first",
+                f"{self.settings.state_dir} contains no cluster state yet",
+                remedy="start the daemon, so that it can join or create the swarm",
             )
         return store, term, members
 
     def backup(self) -> BackupContent:
-        """Return what `swarmpy backup` would get from a manager that runs. Raises as `read`."""
+        """Return the same backup content as a running manager would. Raises as `read`."""
         store, term, _ = self.read()
         return BackupContent(index=store.index, term=term, state=b"".join(store.as_bytes()))
 
@@ -56,8 +56,8 @@ def open_manager(settings: Settings, ask: Ask) -> ManagerAtRest:
     """Open the files of the manager in `settings.state_dir`.
 
     Raises:
-        WrongState: no manager lives there.
-        PermissionDenied, InvalidInput: the key that was given is another one.
+        WrongState: the directory does not belong to a manager.
+        PermissionDenied, InvalidInput: the key that was entered is wrong.
         StorageCorrupt: a file cannot be read.
     """
     disk, rng = LocalDisk(), random.SystemRandom()
@@ -65,8 +65,8 @@ def open_manager(settings: Settings, ask: Ask) -> ManagerAtRest:
     identity = StoredIdentity.load(disk, settings.state_dir)
     if identity is None or identity.role != NODE_ROLE_MANAGER:
         raise WrongState(
-            f"the node in {settings.state_dir} is no manager",
-            remedy="run the command on a manager: managers hold what the swarm knows",
+            f"the node in {settings.state_dir} is not a manager",
+            remedy="run the command on a manager; only managers store the cluster state",
         )
     files = KeyFiles(disk, settings.state_dir, identity.node_id, identity.cluster_id, rng)
     node_key, _ = files.open_node(ask)
@@ -81,7 +81,7 @@ def _open_raft(files: KeyFiles, node_key: bytes, ask: Ask) -> tuple[str, RaftKey
     if ring is None:
         raise StorageCorrupt(
             "raft-keys.pb is missing: without it this manager's log cannot be read",
-            remedy="restore it, or take this node out of the swarm and join it anew",
+            remedy="restore it, or remove this node from the swarm and join it again",
         )
     if not ring.label.is_autolocked:
         return "", files.open_raft(node_key, ring, node_key)
@@ -90,5 +90,5 @@ def _open_raft(files: KeyFiles, node_key: bytes, ask: Ask) -> tuple[str, RaftKey
 
 
 def new_store() -> Store:
-    """Return an empty store that nobody replicates."""
+    """Return an empty store that is not replicated."""
     return Store(SystemClock(), IdSource(random.SystemRandom()))

@@ -1,7 +1,7 @@
-"""A node's two key files: `node-keys.pb` for its own small files, `raft-keys.pb` for its log.
+"""A node's two key files: `node-keys.pb` for its own small files, `raft-keys.pb` for the Raft log.
 
-The node's key opens the first always. It opens the second too, until autolock is on: then the
-swarm's unlock key does, which is on no disk unless encrypted.
+The node key wraps both. With autolock enabled, the swarm's unlock key wraps the second instead. The
+unlock key is never stored unencrypted.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NODE: Final = "node"
 RAFT: Final = "raft"
 
 Ask = Callable[[LockKind.ValueType], str]
-"""Asks the operator for the key of a lock."""
+"""Prompts the operator for a key of the given kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class KeyFiles:
     """In production a `random.SystemRandom`."""
 
     def create(self, source: AnySource, made: MadeKey) -> DataKeys:
-        """Begin: write a new ring for the node's own files."""
+        """Create the key ring for the node's own files."""
         label = Label(self.cluster_id, self.node_id, NODE, source=source.name, salt=made.salt)
         if made.salt:
             label = replace(label, scrypt_log_n=LOG_N)
@@ -57,17 +57,17 @@ class KeyFiles:
         if ring is None:
             raise StorageCorrupt(
                 f"{self._path(NODE)} is missing: without it this node's files cannot be read",
-                remedy="restore it, or take this node out of the swarm and join it anew",
+                remedy="restore it, or remove this node from the swarm and join it again",
             )
         return ring
 
     def source(self) -> AnySource:
-        """Return where the node's key is. Raises StorageCorrupt, WrongState."""
+        """Return the source of the node key. Raises StorageCorrupt or WrongState."""
         label = self.node_ring().label
         return named(label.source, self.node_id, label.salt, label.scrypt_log_n)
 
     def open_node(self, ask: Ask) -> tuple[bytes, Seal]:
-        """Return the node's key and the seal of its files, asking for a key that is not found.
+        """Return the node key and the cipher for the node's files. Prompt if the key is missing.
 
         Raises:
             SwarmPyError: the key is wrong or cannot be used.
@@ -77,10 +77,10 @@ class KeyFiles:
         return key, Seal(self.node_ring().open(key), self.node_id, self.rng)
 
     def raft_ring(self) -> ClosedRing | None:
-        """Return the ring for the log; None before this node was a manager.
+        """Return the key ring for the Raft log, or None if this node has not been a manager.
 
         Raises:
-            StorageCorrupt: it cannot be read.
+            StorageCorrupt: the file cannot be read.
         """
         return self._read(RAFT)
 
@@ -89,7 +89,7 @@ class KeyFiles:
         return RaftKeys(self, node_key, ring.label, ring.open(key), key)
 
     def create_raft(self, node_key: bytes) -> RaftKeys:
-        """Begin: write a new ring for the log."""
+        """Create the key ring for the Raft log."""
         label = Label(self.cluster_id, self.node_id, RAFT)
         keys = RaftKeys(self, node_key, label, DataKeys.create(self.rng), node_key)
         keys.save()
@@ -99,7 +99,7 @@ class KeyFiles:
         self.disk.replace(self._path(RAFT), encode(label, keys, key, self.rng))
 
     def forget_raft(self) -> None:
-        """The log is gone, so its keys go too."""
+        """Delete the key ring of a Raft log that has been deleted."""
         self.disk.remove(self._path(RAFT))
 
     def _read(self, purpose: str) -> ClosedRing | None:
@@ -112,7 +112,7 @@ class KeyFiles:
 
 
 class RaftKeys:
-    """The log's data keys, open. What is in memory is on disk before it is used."""
+    """The unwrapped data keys of the Raft log. A new key is saved before it is used."""
 
     def __init__(
         self, files: KeyFiles, node_key: bytes, label: Label, keys: DataKeys, key: bytes
@@ -128,10 +128,10 @@ class RaftKeys:
         return self._label.is_autolocked
 
     def follow(self, cluster: Cluster) -> bool:
-        """Wrap the keys as the swarm says now, beside a new one; False when nothing changed.
+        """If the cluster's unlock key has changed, add a data key and rewrap all of them.
 
-        A row older than the one that was followed last says nothing: a log that is read again
-        at start shows the swarm as it was. Raises OSError.
+        Return whether anything changed. Older versions of the Cluster object, which appear while
+        the log is replayed at startup, are ignored. Raises OSError.
         """
         wanted = cluster.unlock_key or self._node_key
         if cluster.version <= self._label.cluster_version or wanted == self._key:
@@ -154,9 +154,9 @@ class RaftKeys:
 
 
 def opener(files: KeyFiles, node_key: bytes, ring: ClosedRing) -> Callable[[str], RaftKeys]:
-    """Return what opens an autolocked ring with the unlock key that somebody types.
+    """Return a function that opens an autolocked ring with an unlock key entered by the user.
 
-    It raises InvalidInput for what is no unlock key, and PermissionDenied for another one.
+    The function raises InvalidInput for a malformed key and PermissionDenied for a wrong one.
     """
 
     def open_with(typed: str) -> RaftKeys:
@@ -165,9 +165,9 @@ def opener(files: KeyFiles, node_key: bytes, ring: ClosedRing) -> Callable[[str]
             return files.open_raft(node_key, ring, key)
         except PermissionDenied as error:
             raise PermissionDenied(
-                "this unlock key does not open this manager",
-                remedy="swarmpy unlock-key on another manager shows the key; a manager that was "
-                "down while it was rotated still opens with the one before",
+                "wrong unlock key for this manager",
+                remedy="run swarmpy unlock-key on another manager to show the key; a manager that "
+                "was down during a key rotation still needs the previous key",
             ) from error
 
     return open_with

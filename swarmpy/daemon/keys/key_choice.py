@@ -1,4 +1,4 @@
-"""Which key source a new node gets, and which one a node has."""
+"""Selects the key source for a new node, and restores that of an existing node."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ KEY_DIRECTORY: Final = "SWARMPY_KEY_DIR"
 
 @dataclass(frozen=True, slots=True)
 class KeyWish:
-    """What was asked for at `init` or `join`."""
+    """The key options of `swarmpy init` and `swarmpy join`."""
 
     source: str = "auto"
     beside_data: bool = False
-    """The key's file may lie within the state directory."""
+    """Allow the key file to be inside the state directory."""
     passphrase: str = field(default="", repr=False)
 
 
@@ -36,12 +36,12 @@ NO_WISH: Final = KeyWish()
 
 
 def chosen(wish: KeyWish, node_id: str, state_dir: Path) -> AnySource:
-    """Return the source that was asked for. Raises InvalidInput."""
+    """Return the key source that the options select. Raises InvalidInput."""
     kind, _, path = wish.source.partition(":")
     if kind not in KINDS or (path and kind != "file"):
         raise InvalidInput(
-            f"key source {wish.source!r}: expected one of {', '.join(KINDS)}",
-            remedy="file takes a path: --key-source file:/media/stick/node-key",
+            f"invalid key source {wish.source!r}: expected one of {', '.join(KINDS)}",
+            remedy="file accepts a path, for example --key-source file:/media/stick/node-key",
         )
     if kind == "auto":
         kind = "systemd" if systemd_credential.passed() is not None else "file"
@@ -60,7 +60,7 @@ def chosen(wish: KeyWish, node_id: str, state_dir: Path) -> AnySource:
 
 
 def named(name: str, node_id: str, salt: bytes, scrypt_log_n: int = LOG_N) -> AnySource:
-    """Return the source that a key file names."""
+    """Return the key source with the name stored in a key file."""
     kind, _, path = name.partition(":")
     match kind:
         case "systemd":
@@ -73,13 +73,13 @@ def named(name: str, node_id: str, salt: bytes, scrypt_log_n: int = LOG_N) -> An
             return FileSource(Path(path))
         case _:
             raise WrongState(
-                f"this node's key comes from {name!r}, which this swarmpy does not know",
-                remedy="run the version of swarmpy that made this node, or a newer one",
+                f"this node's key source {name!r} is not supported by this version of swarmpy",
+                remedy="run the version of swarmpy that created this node, or a newer one",
             )
 
 
 def default_directory() -> Path:
-    """Return where key files are kept: /etc/swarmpy/keys for root, else the user's own place."""
+    """Return the directory for key files: /etc/swarmpy/keys for root, else a per-user one."""
     if given := os.environ.get(KEY_DIRECTORY, ""):
         return Path(given).absolute()
     if os.geteuid() == 0:
@@ -91,7 +91,7 @@ def _refuse_beside_data(place: Path, state_dir: Path, *, allowed: bool) -> None:
     if allowed or not place.resolve().is_relative_to(state_dir.resolve()):
         return
     raise InvalidInput(
-        f"the key {place} would lie beside the files that it opens, in {state_dir}: "
-        "whoever copies them could read them",
-        remedy="give another place, or say that you want this: --key-beside-data",
+        f"the key file {place} would be in the same directory as the data that it protects "
+        f"({state_dir}), so a copy of that directory could be decrypted",
+        remedy="choose another path, or allow this with --key-beside-data",
     )

@@ -1,11 +1,11 @@
-"""Where a node's own key is: the one that opens its files, and never lies beside them.
+"""Sources of the node key, which unlocks a node's files and is stored apart from them.
 
-| source | the key is | after a boot |
+| Source | Where the key is | After a reboot |
 |---|---|---|
-| systemd | a credential of the unit: $CREDENTIALS_DIRECTORY/swarmpy-key | there |
-| file | in a 0600 file of another directory | there |
-| keyring | in the kernel's keyring | gone: the node waits for `swarmpy unlock` |
-| passphrase | made from what somebody types | the same, unless SWARMPY_PASSPHRASE names a file |
+| systemd | a credential of the unit: $CREDENTIALS_DIRECTORY/swarmpy-key | available |
+| file | a file with mode 0600 in another directory | available |
+| keyring | the kernel keyring | lost: the node waits for `swarmpy unlock` |
+| passphrase | derived from a passphrase | the same, unless SWARMPY_PASSPHRASE names a file |
 """
 
 from __future__ import annotations
@@ -36,43 +36,43 @@ from swarmpy.security.passphrase import LOG_N, SALT_BYTES, key_of
 
 @dataclass(frozen=True, slots=True)
 class MadeKey:
-    """A node's new key."""
+    """A newly created node key."""
 
     key: bytes = field(repr=False)
     salt: bytes = b""
     to_keep: str = field(default="", repr=False)
-    """What the operator must write down: nobody else will have it after a boot."""
+    """The key in text form, if the operator must save it because it is lost on reboot."""
 
 
 class KeySource(Protocol):
-    """One place."""
+    """A place where the node key is stored."""
 
     @property
     def name(self) -> str:
-        """As the key file says it."""
+        """The name that is stored in the key file."""
 
     @property
     def lock_kind(self) -> LockKind.ValueType:
-        """What people are asked for where `find` finds nothing."""
+        """The kind of key to prompt for if `find` returns None."""
 
     def make(self, rng: random.Random) -> MadeKey:
-        """Put a new key there. Raises SwarmPyError, OSError."""
+        """Create and store a new key. Raises SwarmPyError or OSError."""
 
     def find(self) -> bytes | None:
-        """Return the key; None when somebody has to bring it.
+        """Return the key, or None if the operator has to enter it.
 
         Raises:
-            WrongState, PermissionDenied, InvalidInput: it should be there, and cannot be used.
+            WrongState, PermissionDenied, InvalidInput: the key should exist but cannot be used.
         """
 
     def typed(self, text: str) -> bytes:
-        """Return the key that somebody brought. Raises InvalidInput."""
+        """Return the key for text that the operator entered. Raises InvalidInput."""
 
     def keep(self, key: bytes) -> None:
-        """Put back a key that somebody brought, if that is how it works."""
+        """Store a key that the operator entered, if this source caches keys."""
 
     def forget(self) -> None:
-        """Remove the key for good."""
+        """Delete the key permanently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +87,8 @@ class FileSource:
     def make(self, rng: random.Random) -> MadeKey:
         if self.path.exists():
             raise WrongState(
-                f"{self.path} exists: it may open another node's files",
-                remedy="move it away, or give another place: --key-source file:PATH",
+                f"{self.path} already exists and may be the key of another node",
+                remedy="move the file, or choose another path: --key-source file:PATH",
             )
         key, disk = NODE_KEY.create(rng), LocalDisk()
         try:
@@ -96,8 +96,8 @@ class FileSource:
             disk.replace(self.path, NODE_KEY.shown(key).encode() + b"\n")
         except OSError as error:
             raise WrongState(
-                f"the node's key cannot be written to {self.path}: {error.strerror}",
-                remedy="give another place: --key-source file:PATH",
+                f"cannot write the node key to {self.path}: {error.strerror}",
+                remedy="choose another path: --key-source file:PATH",
             ) from error
         return MadeKey(key)
 
@@ -108,7 +108,7 @@ class FileSource:
         return NODE_KEY.parse(text)
 
     def keep(self, key: bytes) -> None:
-        """Nothing: it is where it was."""
+        """Do nothing: the key stays in its file."""
 
     def forget(self) -> None:
         LocalDisk().remove(self.path)
@@ -120,7 +120,7 @@ class CredentialSource:
     lock_kind: LockKind.ValueType = LOCK_KIND_NONE
 
     def make(self, rng: random.Random) -> MadeKey:
-        """Use the credential that is there; else make one, encrypted for this machine."""
+        """Use the credential that systemd passed, or create one that is encrypted for this host."""
         found = systemd_credential.passed()
         if found is not None:
             return MadeKey(found)
@@ -130,10 +130,10 @@ class CredentialSource:
         found = systemd_credential.passed() or systemd_credential.decrypted()
         if found is None:
             raise WrongState(
-                f"systemd has passed no credential {systemd_credential.NAME} to this process",
-                remedy="start the node by its unit, with "
+                f"systemd did not pass the credential {systemd_credential.NAME} to this process",
+                remedy="start the node through its systemd unit, with "
                 f"LoadCredential={systemd_credential.NAME}:...; "
-                "for a command, set CREDENTIALS_DIRECTORY to a directory that holds it",
+                "for a command, set CREDENTIALS_DIRECTORY to a directory that contains it",
             )
         return found
 
@@ -141,7 +141,7 @@ class CredentialSource:
         return NODE_KEY.parse(text)
 
     def keep(self, key: bytes) -> None:
-        """Nothing: systemd passes it again."""
+        """Do nothing: systemd passes the credential at each start."""
 
     def forget(self) -> None:
         systemd_credential.forget()
@@ -189,7 +189,7 @@ class PassphraseSource:
         if passphrase is None:
             raise InvalidInput(
                 "no passphrase was given",
-                remedy=f"type one, or let {PASSPHRASE_FILE} name a file that holds it",
+                remedy=f"enter one, or set {PASSPHRASE_FILE} to a file that contains it",
             )
         return MadeKey(key_of(passphrase, salt), salt)
 
@@ -201,10 +201,10 @@ class PassphraseSource:
         return key_of(text.rstrip("\n"), self.salt, self.scrypt_log_n)
 
     def keep(self, key: bytes) -> None:
-        """Nothing: a passphrase is in people's heads."""
+        """Do nothing: a passphrase is never stored."""
 
     def forget(self) -> None:
-        """Nothing is kept."""
+        """Do nothing: there is no stored key."""
 
 
 AnySource: TypeAlias = FileSource | CredentialSource | KeyringSource | PassphraseSource

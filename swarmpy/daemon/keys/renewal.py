@@ -122,7 +122,7 @@ class Renewal:
         """Get a certificate from the leader, for the role that the swarm has assigned.
 
         Raises:
-            SwarmPyError: the error of the last manager that was asked.
+            SwarmPyError: the error of the last manager that was tried.
         """
         async with self._changing:
             key_pem, csr_pem = new_key_and_csr()
@@ -150,7 +150,7 @@ class Renewal:
     async def _apply(self, update: CaUpdate) -> None:
         """Store the certificate and roots that the phase requires, and only then report them."""
         if issuer_of(self.identity.certificate_pem) != update.issuer:
-            await self.renew()  # its answer has the current roots
+            await self.renew()  # the response contains the current roots
         else:
             async with self._changing:
                 own = self.identity
@@ -180,7 +180,7 @@ class Renewal:
             return
         try:
             renewed = await self.sign_locally(self.identity)
-            if not self._is_valid():  # the leader's answer, which knows the role better, wins
+            if not self._is_valid():  # prefer the leader's certificate, whose role is current
                 self._save(renewed, "local CA key")
         except SwarmPyError as error:
             log.info("certificate_not_signed_locally", error=str(error))

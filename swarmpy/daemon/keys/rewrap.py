@@ -1,4 +1,4 @@
-"""Wraps this manager's data keys as the swarm says, now and whenever that changes."""
+"""Rewraps a manager's data keys whenever the swarm's unlock key changes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RETRY_S = 1.0
 
 
 class KeyDuty:
-    """Level-triggered: it compares the Cluster row with the key file, after every change."""
+    """A level-triggered controller that compares the Cluster object with the key file."""
 
     def __init__(self, store: Store, raft_keys: RaftKeys, sealing: Sealing, clock: Clock) -> None:
         self._store = store
@@ -30,7 +30,7 @@ class KeyDuty:
                 await self._clock.sleep(RETRY_S)
 
     def look(self, view: View) -> bool:
-        """Follow the swarm; False when the disk does not let it, so look again."""
+        """Rewrap the keys if needed. Return False if the write failed and must be retried."""
         for cluster in view.clusters:
             try:
                 changed = self._raft_keys.follow(cluster)

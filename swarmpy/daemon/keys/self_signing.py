@@ -41,7 +41,7 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
     """Return a new key and manager certificate for the same node.
 
     Raises:
-        WrongState: the state holds no current CA key, the node is no manager in it, or the clock is
+        WrongState: the state has no current CA key, the node is not a manager, or the clock is
             outside the validity of the CA.
         PermissionDenied: the node was removed.
     """
@@ -50,7 +50,7 @@ def sign_from_state(view: View, identity: NodeIdentity, now_s: float) -> NodeIde
     if role_due(require_member(view, identity.node_id)) != NODE_ROLE_MANAGER:
         raise WrongState("this node was demoted to a worker")
     cluster = view.cluster
-    # The stored state may lag behind what the agent was told during a CA rotation.
+    # The stored state may lag behind what the agent received during a CA rotation.
     ca_name = issuer_of(cluster.ca_certificate_pem)
     is_successor = ca_name == cluster.ca_rotation.new_name and ca_name in root_names(
         identity.ca_certificate_pem

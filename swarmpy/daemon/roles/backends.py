@@ -1,7 +1,4 @@
-"""Chooses how a node takes part in overlay networks.
-
-Makes the node's ingress router, if it is to have one.
-"""
+"""Selects and creates a node's container runtime, ingress router and overlay backend."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ from swarmpy.interfaces import Clock, Ingress, Overlay
 
 
 def make_ingress(settings: Settings, clock: Clock) -> Ingress | None:
-    """Return a router for the ports of the settings, not started; None when there are none."""
+    """Return an ingress router that is not yet started, or None if both ports are disabled."""
     host = settings.published_on
     ports = [
         Port(number, is_tls=is_tls, host=host, proxies=tuple(settings.proxy_protocol_from))
@@ -27,19 +24,19 @@ def make_ingress(settings: Settings, clock: Clock) -> Ingress | None:
     ]
     if not ports:
         return None
-    # Half of the cores are for the tasks.
+    # Leave half of the cores to the tasks.
     return HttpRouter(ports, clock, workers=max(1, (os.cpu_count() or 1) // 2))
 
 
 CAP_NET_ADMIN = 12
-"""Its bit, as linux/capability.h counts."""
+"""The capability's bit number in linux/capability.h."""
 
 
 def make_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
-    """Return VXLAN where this node can make it. Blocks: the kernel is asked.
+    """Return the VXLAN overlay if this node supports it. Blocks while it probes the kernel.
 
-    Nodes on loopback addresses are on one machine and share its engine, whose own bridges all
-    their containers can be on. Processes have no networks of their own.
+    Nodes on loopback addresses share one host and engine, so their containers can use the engine's
+    bridges. Plain processes have no networks of their own.
     """
     if not needs_overlays(settings):
         return EngineBridges()
@@ -54,26 +51,26 @@ def make_overlay(settings: Settings, node_id: str, clock: Clock) -> Overlay:
 
 
 def needs_overlays(settings: Settings) -> bool:
-    """Say whether containers of this node are on networks that other machines are on, too."""
+    """Return whether this node's containers share networks with other hosts."""
     address = settings.data_address or settings.advertise_address
     return settings.runtime != "process" and not ipaddress.ip_address(address).is_loopback
 
 
 def why_unable(settings: Settings) -> str:
-    """Return why a node with a Docker Engine can make no overlay; "" when it can."""
+    """Return why a node with a Docker Engine cannot create overlays, or "" if it can."""
     if sys.platform != "linux":
         return "overlays need Linux"
     if settings.docker_host and not settings.docker_host.startswith("unix://"):
-        return f"its engine is on another machine ({settings.docker_host})"
+        return f"the Docker Engine is on another host ({settings.docker_host})"
     if not _may_make_interfaces():
-        return "the daemon has no CAP_NET_ADMIN: run it as root"
+        return "the daemon lacks CAP_NET_ADMIN; run it as root"
     from swarmpy.dataplane.overlay.probe import vxlan_fault  # noqa: PLC0415  Linux only
 
     return vxlan_fault()
 
 
 def encryption() -> str:
-    """Return what would encrypt overlays on this machine, which can make some; "" for nothing."""
+    """Describe the overlay encryption backend of this host, or return "" if there is none."""
     from swarmpy.dataplane.overlay.wireguard import CARRIERS, best_of  # noqa: PLC0415  Linux only
 
     best = best_of(CARRIERS)

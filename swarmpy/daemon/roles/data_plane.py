@@ -1,9 +1,7 @@
-"""Chooses what carries service traffic on this node: the kernel's rules, its own load balancer
-(IPVS), or the mesh router.
+"""Selects a node's data plane: nftables, IPVS or the userspace mesh router.
 
-The kernel's tables belong to the whole machine, so one node of a machine has them. Nodes that
-share a machine publish each on an address of its own: those use the mesh router. In a network
-namespace of its own, a node is a machine of its own.
+The kernel's tables are shared by the whole network namespace, so only one node in it can use them.
+Nodes that share a host publish ports on separate addresses and use the mesh router.
 """
 
 from __future__ import annotations
@@ -31,45 +29,45 @@ from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
 
 DRAIN_S: Final = 5.0
-"""How long a daemon that stops lets open connections of published ports go on."""
-TRIALS: Final[Mapping[str, Callable[[], None]]] = {"nftables": check, "ipvs": check_ipvs}
-"""What of the kernel can carry traffic, the best first; each raises where it cannot."""
+"""How long a stopping daemon drains the open connections of published ports."""
+SUPPORT_CHECKS: Final[Mapping[str, Callable[[], None]]] = {"nftables": check, "ipvs": check_ipvs}
+"""A support check for each kernel data plane, in order of preference. Each raises on failure."""
 KERNELS: Final[Mapping[str, Callable[[], Tables]]] = {"nftables": Kernel, "ipvs": IpvsKernel}
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
     name: str
-    """"nftables", "ipvs" or "mesh"."""
+    """One of "nftables", "ipvs" and "mesh"."""
     why: str
 
 
 def claim_kernel() -> socket.socket:
-    """Return the right to write kernel rules here. Raises WrongState when another node has it."""
+    """Acquire the lock for writing kernel rules. Raises WrongState if another node holds it."""
     try:
         return linux.claim("nftables")
     except OSError as error:
         raise WrongState(
-            "another node on this machine has the kernel's tables",
-            remedy="give it --data-plane mesh, or let it leave",
+            "another node on this host is using the kernel's tables",
+            remedy="use --data-plane mesh, or run swarmpy leave for the other node",
         ) from error
 
 
 def choose(settings: Settings) -> Choice:
-    """Return what carries traffic on a node with these settings, and why.
+    """Return the data plane for a node with these settings, and the reason for the choice.
 
     Raises:
-        SwarmPyError: it was asked for, and this machine cannot do it.
+        SwarmPyError: this host does not support the requested data plane.
     """
     if settings.data_plane == "mesh":
-        return Choice("mesh", "asked for")
+        return Choice("mesh", "set by --data-plane")
     if settings.data_plane == "auto":
         if settings.published_address and settings.published_on:
-            return Choice("mesh", f"ports are published on {settings.published_on} alone")
+            return Choice("mesh", f"ports are published only on {settings.published_on}")
         if ipaddress.ip_address(settings.advertise_address).is_loopback:
-            return Choice("mesh", f"{settings.advertise_address} is for this machine alone")
+            return Choice("mesh", f"{settings.advertise_address} is a loopback address")
     missing: list[str] = []
-    for name, try_out in TRIALS.items():
+    for name, try_out in SUPPORT_CHECKS.items():
         if settings.data_plane not in {name, "auto"}:
             continue
         try:
@@ -77,28 +75,28 @@ def choose(settings: Settings) -> Choice:
         except (SwarmPyError, OSError) as error:
             missing.append(str(error))
             continue
-        best = f"no kernel rules: {missing[0]}" if missing else "it is fastest"
-        return Choice(name, best if settings.data_plane == "auto" else "asked for")
+        best = f"nftables is unavailable: {missing[0]}" if missing else "fastest available"
+        return Choice(name, best if settings.data_plane == "auto" else "set by --data-plane")
     if settings.data_plane != "auto":
         raise WrongState(
             f"this node cannot use {settings.data_plane}: {missing[0]}",
-            remedy=f"run it as root where the kernel has {settings.data_plane}, or with "
+            remedy=f"run it as root on a kernel with {settings.data_plane}, or use "
             "--data-plane mesh",
         )
-    return Choice("mesh", f"no kernel rules: {'; '.join(missing)}")
+    return Choice("mesh", f"no kernel data plane is available: {'; '.join(missing)}")
 
 
 def open_data_plane(
     settings: Settings, disk: Disk, clock: Clock, rng: random.Random
 ) -> tuple[DataPlane, Choice]:
-    """Return the node's data plane, not started. What an earlier choice left behind goes.
+    """Return the node's data plane, not yet started, and remove the rules of a previous one.
 
-    This blocks, and is not for a thread with an event loop.
+    This blocks and must not be called on a thread that runs an event loop.
 
     Raises:
-        SwarmPyError: nftables was asked for, and cannot be had.
+        SwarmPyError: the requested data plane is unavailable.
     """
-    everywhere = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  for everybody
+    everywhere = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  public ports
     host = settings.published_on or everywhere
     choice = choose(settings)
     if choice.name != "mesh":
@@ -126,17 +124,17 @@ def open_data_plane(
 
 
 def _ipv4(address: str) -> str:
-    """Return an address of IPv4 as it is, and nothing of any other."""
+    """Return the address if it is IPv4, and "" otherwise."""
     return address if ipaddress.ip_address(address).version == 4 else ""
 
 
 def remove_rules(state_dir: Path, disk: Disk) -> None:
-    """Take away the kernel rules that the node in this directory wrote, if it ever did.
+    """Remove the kernel rules of the node in this directory, if it has written any.
 
-    This blocks, and is not for a thread with an event loop.
+    This blocks and must not be called on a thread that runs an event loop.
 
     Raises:
-        SwarmPyError: they stay; so does the note of them.
+        SwarmPyError: the rules were not removed; the marker file is kept.
     """
     if not written_by(state_dir):
         return
@@ -146,22 +144,20 @@ def remove_rules(state_dir: Path, disk: Disk) -> None:
 
 
 def _take_away(state_dir: Path) -> None:
-    """Raises WrongState when it stays."""
+    """Remove the rules. Raises WrongState on failure."""
     try:
         kernel = KERNELS[written_by(state_dir)]()
         kernel.remove()
         kernel.close()
     except OSError as error:
         raise WrongState(
-            f"kernel rules of this node stay: {error}",
+            f"cannot remove this node's kernel rules: {error}",
             remedy="as root: nft delete table ip swarmpy; ipvsadm -C",
         ) from error
 
 
 def written_by(state_dir: Path) -> str:
-    """Return what the node in this directory may have written to in the kernel: "nftables",
-    "ipvs", or "" for nothing.
-    """
+    """Return the kind of kernel rules that this node may have written: "nftables", "ipvs" or ""."""
     try:
         return "ipvs" if _note(state_dir).read_text() == "ipvs" else "nftables"
     except FileNotFoundError:

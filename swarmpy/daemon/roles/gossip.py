@@ -1,6 +1,6 @@
-"""A node's part in gossip, for as long as its daemon lives: keys in, managers out.
+"""Connects gossip to the rest of the daemon: supplies its keys and learns manager addresses.
 
-Keeps gossip's keys and some addresses, so that a node that restarts gossips without managers.
+The keys and some peer addresses are stored, so that a restarted node can gossip without managers.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ NAME: Final = "gossip.pb"
 
 
 class KnownGossip:
-    """One file of the node's, sealed with its own keys."""
+    """The gossip keys and peer addresses, in an encrypted file in the state directory."""
 
     def __init__(self, disk: Disk, state_dir: Path, seal: Seal) -> None:
         self._disk = disk
@@ -44,11 +44,11 @@ class KnownGossip:
 
     @property
     def access(self) -> GossipAccess:
-        """What was heard last; empty when nothing was. Not to be changed."""
+        """The stored value, which may be empty. Do not modify it."""
         return self._access
 
     def heard(self, access: GossipAccess) -> None:
-        """Remember; nothing is written when it is known."""
+        """Store a new value. Nothing is written if it is unchanged."""
         if access == self._access:
             return
         self._access = GossipAccess()
@@ -56,11 +56,11 @@ class KnownGossip:
         data = access.SerializeToString(deterministic=True)
         try:
             self._disk.replace(self._path, self._seal.close(data, NAME))
-        except OSError as error:  # it is in memory, and managers tell it again
-            log.warning("gossip_keys_not_kept", error=str(error))
+        except OSError as error:  # it stays in memory, and managers resend it
+            log.warning("gossip_keys_not_saved", error=str(error))
 
     def met(self, addresses: list[str]) -> None:
-        """Remember where other nodes answer, once none of those that are known does."""
+        """Replace the stored peer addresses if none of them is among these live ones."""
         if addresses and not set(addresses) & set(self._access.addresses):
             access = GossipAccess()
             access.CopyFrom(self._access)
@@ -69,7 +69,7 @@ class KnownGossip:
             self.heard(access)
 
     def _read(self) -> GossipAccess:
-        """A file that cannot be used is as good as none: managers tell it again."""
+        """Treat a missing or damaged file as empty; managers resend its content."""
         try:
             return GossipAccess.FromString(self._seal.open(self._disk.read(self._path), NAME))
         except (FileNotFoundError, StorageCorrupt, DecodeError):
@@ -80,7 +80,7 @@ ADDRESSES_KEPT = 16
 
 
 class GossipPart:
-    """Knows what a restarted node must know, and keeps it up to date."""
+    """Runs gossip, and keeps the state that it needs after a restart up to date."""
 
     def __init__(
         self,
@@ -112,20 +112,20 @@ class GossipPart:
 
     @property
     def removed_node_ids(self) -> Sequence[str]:
-        """The removed nodes as last heard from a manager, also before the last restart."""
+        """The removed nodes as last received from a manager, possibly before a restart."""
         return self._known.access.removed_node_ids
 
     def heard(self, access: GossipAccess) -> None:
-        """Use what a manager has told, and remember it."""
+        """Apply and store the gossip configuration received from a manager."""
         self._use(access)
         self._known.heard(access)
 
     def papers_changed(self) -> None:
-        """Show the node's new certificate from now on."""
+        """Use the node's new certificate from now on."""
         self._neighbours.papers_changed()
 
     async def run(self) -> None:
-        """Take part until cancelled; say good-bye then, if this node leaves the swarm."""
+        """Run gossip until cancelled. Then broadcast a leave message if the node is leaving."""
         self._farewell.forget()
         async with TaskGroup() as group:
             group.create_task(self._neighbours.run())
@@ -141,14 +141,14 @@ class GossipPart:
             self._neighbours.set_profile(access.profile or "default")
             self._neighbours.set_keys(access.keys)
         except InvalidInput as error:
-            log.warning("gossip_access_unusable", error=error.message)
+            log.warning("gossip_config_invalid", error=error.message)
         for node_id in access.removed_node_ids:
             if node_id != self._node_id:
                 self._neighbours.forget(node_id)
         self._neighbours.join(access.addresses)
 
     async def _look(self) -> None:
-        """Follow what gossip sees: where managers are, and whom to ask after a restart."""
+        """Track the manager addresses and the peers to contact after a restart."""
         async for picture in self._neighbours.watch():
             self._managers.met(picture)
             self._known.met(self._others(picture))
@@ -163,7 +163,7 @@ class GossipPart:
 
 
 async def tell_of_managers(neighbours: Neighbours, consensus: Consensus, api_address: str) -> None:
-    """Tell all who leads, for as long as this node is a manager; then that it is none."""
+    """Gossip this manager's API address and the leader until cancelled, then withdraw them."""
     try:
         async for leadership in consensus.watch_leadership():
             neighbours.describe(

@@ -1,7 +1,7 @@
-"""Lets a manager answer Kubernetes' API: kubectl itself, helm, and programs on other machines.
+"""Serves the Kubernetes API on a manager, for kubectl, Helm and other remote clients.
 
-Few ask, so nothing of it is loaded before somebody does. It has a loop of its own: the manager's is
-not to wait for long lists.
+The API server is imported on the first connection, because many managers never get one. It runs on
+its own event loop, so that large list requests do not block the manager.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ async def serve_kubernetes(
     clock: Clock,
     audit: Callable[[AuditEntry], None],
 ) -> None:
-    """Serve until cancelled; where no port is given, or it is taken, nothing is served."""
+    """Serve until cancelled. Return at once if the port is disabled or cannot be bound."""
     host, port = settings.listen_address, settings.kubernetes_port
     if not port:
         return
@@ -82,7 +82,7 @@ async def _serve(
 
 
 def _context(identity: Callable[[], NodeIdentity]) -> ssl.SSLContext:
-    """Return a context that shows each caller the certificate that the node has by then."""
+    """Return a TLS context that presents the node's current certificate on each connection."""
     context = server_context(identity(), [PROTOCOL])
 
     def choose(call: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:

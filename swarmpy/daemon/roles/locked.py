@@ -1,8 +1,7 @@
-"""What a node does while a key is missing: it answers that it is locked, and waits for the key.
+"""The local socket of a locked node, and handlers that the other roles share.
 
-Serves the node's readiness and lock state on its own socket, and accepts the unlock key.
-
-Answers every call of the control API with one error: this node cannot speak for the swarm.
+A locked node reports its readiness and lock state, accepts the unlock key, and rejects all calls to
+the control API.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ from swarmpy.rpc.peer import peer_of
 
 
 def refuse_control(server: grpc.aio.Server, refusal: Callable[[], SwarmPyError]) -> None:
-    """Serve Control so that each call raises what `refusal` returns."""
+    """Register a Control service in which every call raises the error that `refusal` returns."""
 
     async def refuse(_request: bytes, _context: Any) -> bytes:
         raise refusal()
@@ -63,17 +62,17 @@ class Lock(Protocol):
     def kind(self) -> LockKind.ValueType: ...
 
     async def unlock(self, typed: str) -> None:
-        """Raises PermissionDenied, InvalidInput: it is another key; nothing has changed."""
+        """Raises PermissionDenied or InvalidInput if the key is wrong; nothing has changed then."""
 
 
 class NotLocked:
-    """Implements `Lock` for a node whose keys are open."""
+    """Implements `Lock` for an unlocked node."""
 
     kind: LockKind.ValueType = LOCK_KIND_NONE
 
     async def unlock(self, typed: str) -> None:
         del typed
-        raise WrongState("this node is not locked", remedy="swarmpy node ls shows how it is")
+        raise WrongState("this node is not locked", remedy="swarmpy node ls shows its status")
 
 
 class _Service(LocalServicer):
@@ -97,13 +96,13 @@ class _Service(LocalServicer):
         self, request: UnlockRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> UnlockResponse:
         if not peer_of(context).local:
-            raise PermissionDenied("a node is unlocked on its own machine only")
+            raise PermissionDenied("a node can be unlocked only from its own host")
         await self._lock.unlock(request.key)
         return UnlockResponse()
 
 
 def serve_lock(server: grpc.aio.Server, lock: Lock, status: NodeStatus) -> None:
-    """Serve service Local; for the server on the socket file only."""
+    """Register the Local service. Use this only for the server on the Unix socket."""
     add_LocalServicer_to_server(_Service(lock, status), server)
 
 
@@ -115,7 +114,7 @@ STOP_GRACE_S = 0.5
 
 
 class LockedPart(Generic[T]):
-    """Serves the local socket alone: neither votes nor API come from a locked manager."""
+    """Serves only the local socket: a locked manager neither votes nor serves the API."""
 
     def __init__(
         self,
@@ -124,7 +123,7 @@ class LockedPart(Generic[T]):
         open_with: Callable[[str], T],
         status: NodeStatus,
     ) -> None:
-        """`open_with` gets what was typed, in a thread; what it raises the caller hears."""
+        """`open_with` is called in a thread with the entered key. Its errors go to the client."""
         self.kind = kind
         self._socket_path = socket_path
         self._open_with = open_with
@@ -133,7 +132,7 @@ class LockedPart(Generic[T]):
         self._opened: asyncio.Queue[T] = asyncio.Queue()
 
     async def run(self) -> T:
-        """Serve until somebody brings the key, and return what it opened."""
+        """Serve until the right key is entered, and return the result of `open_with`."""
         log.warning("locked", waits_for=LockKind.Name(self.kind))
         with self._status.including(self._conditions):
             server = await serve_local(self._socket_path, self._register)
@@ -147,7 +146,7 @@ class LockedPart(Generic[T]):
         try:
             opened = await asyncio.to_thread(self._open_with, typed)
         except SwarmPyError as error:
-            log.warning("unlock_refused", why=error.message)
+            log.warning("unlock_refused", error=error.message)
             raise
         log.info("unlocked")
         self._is_open = True

@@ -1,4 +1,4 @@
-"""Puts a manager together: cluster port, Raft, store, API. Runs while its node is a manager."""
+"""Assembles and runs a manager: the cluster port, Raft, the store and the API."""
 
 from __future__ import annotations
 
@@ -60,9 +60,9 @@ CALL_TIMEOUT_S = 10.0
 
 
 class ManagerPart:
-    """One manager, from its first bind to its last close."""
+    """The components that run while the node is a manager."""
 
-    def __init__(  # noqa: PLR0913, PLR0917  it takes what it needs
+    def __init__(  # noqa: PLR0913, PLR0917  its dependencies are injected
         self,
         settings: Settings,
         identity: Callable[[], NodeIdentity],
@@ -133,7 +133,7 @@ class ManagerPart:
         return await asyncio.to_thread(sign_from_log, offline, identity, self._clock.now())
 
     async def run(self) -> None:
-        """Be a manager until cancelled; the lead is handed over first, when there is one."""
+        """Run the manager until cancelled. A leader transfers leadership before it stops."""
         settings = self._settings
         founding = Founding.load(self._disk, settings.state_dir, self._seal)
         self._port.bind(join_address(settings.listen_address, settings.cluster_port))
@@ -225,19 +225,19 @@ class ManagerPart:
                 raise
 
     async def _hand_over(self) -> None:
-        """Let another manager lead before this one goes, so that nobody waits for an election."""
+        """Transfer leadership before stopping, so that the swarm does not wait for an election."""
         if not self._raft.leadership.is_self or len(self._raft.members()) == 1:
             return
         try:
             async with asyncio.timeout(HAND_OVER_S):
                 await self._raft.transfer_leadership()
         except (SwarmPyError, TimeoutError) as error:
-            log.warning("leadership_not_handed_over", error=str(error))
+            log.warning("leadership_transfer_failed", error=str(error))
 
-    # Entering the swarm
+    # Creating or joining the Raft cluster
 
     async def _enter(self, founding: Founding | None) -> None:
-        """Found the swarm or become a member, then keep this member's address up to date."""
+        """Create the swarm or join the quorum, then keep this member's address up to date."""
         if founding is not None:
             await self._found(founding)
         while self._node_id not in self._raft.members():
@@ -274,9 +274,9 @@ class ManagerPart:
         Founding.forget(self._disk, self._settings.state_dir)
 
     async def _ask_to_join(self) -> None:
-        """Ask the leader to list this manager at its address; try each known manager once.
+        """Request that the leader list this manager at its address. Try each known manager once.
 
-        This manager is asked first: it leads, or may know the leader's current address.
+        This manager is tried first: it may be the leader, or know the leader's current address.
         """
         untried, tried = [self._settings.api_address, *self._known.api_addresses()], {""}
         while untried:

@@ -1,4 +1,4 @@
-"""Answers Prometheus, on this machine alone."""
+"""Serves Prometheus metrics on the loopback address."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ HOST = "127.0.0.1"
 
 
 async def serve_metrics(port: int, ingress: Ingress | None) -> None:
-    """Serve what this node counts until cancelled, with what its router does, if it has one.
+    """Serve the node's metrics, including those of its ingress router, until cancelled.
 
-    Without a port nobody asks, and nothing is served.
+    Return at once if the port is 0.
     """
     if not port:
         return

@@ -43,7 +43,7 @@ class RaftPort:
         """Connect to a peer at its recorded address, or else on one of the other hosts.
 
         The membership can change only with a quorum, so managers that all moved at once have
-        to find each other first. TLS verifies the node id at whichever address answers.
+        to find each other first. TLS verifies the node id at whichever address responds.
 
         Raises:
             Unavailable: the peer is at none of these addresses.

@@ -1,18 +1,18 @@
-"""Consensus on a thread of its own: a control loop that thinks for long costs no election.
+"""Runs Raft and the DNS server on their own threads, so that a busy main loop cannot delay them.
 
-home: API, store, loops                    side: Raft, its network, the cluster port
-propose, read_barrier, members  ────────>  RaftNode
-store.apply, restore            <────────  in the order of the log
-leadership                      <────────  after what was applied before it
+`LoopThread` is an event loop on a separate thread:
 
-The node's name server on a thread of its own: no control loop's thinking delays an answer.
+    main loop                                     loop thread
+    await thread.run(work) ──── as a task ──────> work
+                           <─── in order ──────── thread.post(function), and the result of work
+                           <─── as a task ─────── await thread.run_on_main(work)
 
-An event loop on a thread of its own, for work that the main loop's stalls must not hold up.
+Raft runs on one, so that a slow controller cannot cause an election:
 
-home loop                                side loop
-await side.run(work)  ── a task there ──>  work
-                      <── in order ──────  side.post(function), and how work ended
-                      <── a task there ──  await side.run_at_home(work)
+    main: API, store, controllers                 thread: Raft, its network, the cluster port
+    propose, read_barrier, members ─────────────> RaftNode
+    store.apply, restore           <───────────── in log order
+    leadership                     <───────────── after the entries applied before it
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from swarmpy.task_group import TaskGroup
 T = TypeVar("T")
 
 POSTS_A_TURN = 256
-"""Posted functions that run before the home loop does something else."""
+"""Posted callbacks that run before the main loop gets to do other work."""
 
 
 class SideLoop:
-    """Home is the loop that enters `running`; nothing else may be called before."""
+    """An event loop on its own thread. Enter `running` on the main loop before any other call."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -47,7 +47,9 @@ class SideLoop:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Keep the thread for the length of a block; what it was given must have ended then."""
+        """Run the thread for the duration of the block. All its work must have finished
+        by the end.
+        """
         self._home = asyncio.get_running_loop()
         self._failed = asyncio.Event()
         ready = threading.Event()
@@ -57,7 +59,7 @@ class SideLoop:
             await asyncio.to_thread(ready.wait)
             yield
         finally:
-            ready.wait()  # a moment at most, where home was cancelled before
+            ready.wait()  # blocks only briefly, if the caller was cancelled during startup
             self._side.call_soon_threadsafe(self._side.stop)
             await asyncio.to_thread(thread.join)
             self._run_posts()
@@ -69,27 +71,25 @@ class SideLoop:
             self._side.run_forever()
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Return what `work` returns on the side loop, or raise what it raises. For home.
+        """Run `work` on the thread and return its result. Call this from the main loop.
 
-        When the caller is cancelled, so is the work, and the caller waits until it has ended.
-        Everything that was posted before it ended has run then.
+        Cancelling the caller cancels the work and waits for it to finish. All callbacks posted
+        before the work finished have run when this returns.
         """
         return await _run_on(self._side, work, self.post)
 
     async def run_at_home(self, work: Coroutine[Any, Any, T]) -> T:
-        """Do the same the other way round. For the side loop."""
+        """Run `work` on the main loop and return its result. Call this from the thread."""
         return await _run_on(self._home, work, self._side.call_soon_threadsafe)
 
     def post(self, function: Callable[[], object]) -> None:
-        """Let `function` run at home after all that was posted before. For the side loop."""
+        """Schedule `function` on the main loop, in FIFO order. Call this from the thread."""
         self._posts.append(function)
         if len(self._posts) == 1:
             self._home.call_soon_threadsafe(self._run_posts)
 
     async def ask(self, function: Callable[[], T]) -> T:
-        """Return what `function` returns at home, in its turn among the posts. For the side
-        loop.
-        """
+        """Post `function` and return its result. Call this from the thread."""
         side = asyncio.get_running_loop()
         answer: asyncio.Future[T] = side.create_future()
 
@@ -101,9 +101,9 @@ class SideLoop:
         return await answer
 
     async def until_a_post_fails(self) -> None:
-        """Raise AssertionError when one has: what came after it may build on it."""
+        """Raise AssertionError once a posted callback fails, as later ones may depend on it."""
         await self._failed.wait()
-        raise AssertionError("what a side loop posted has failed at home; the log says how")
+        raise AssertionError("a callback posted to the main loop failed; see the log")
 
     def _run_posts(self) -> None:
         for _ in range(POSTS_A_TURN):
@@ -118,7 +118,7 @@ class SideLoop:
             self._posts[0]()
             was_well = True
         finally:
-            self._posts.popleft()  # only now: while it is there, `post` need not wake anybody
+            self._posts.popleft()  # last, so that `post` skips the wakeup while a callback runs
             if not was_well:
                 self._failed.set()
                 self._home.call_soon(self._run_posts)
@@ -147,23 +147,23 @@ async def _run_on(
         loop.call_soon_threadsafe(cancel)
         await ended
         if not tasks[0].cancelled():
-            tasks[0].exception()  # looked at: the caller's cancellation is what counts
+            tasks[0].exception()  # mark it as retrieved; the cancellation takes precedence
         raise
     return tasks[0].result()
 
 
 class NamesThread:
-    """Implements `seams.NameServer` at home. `run` in the parent's TaskGroup."""
+    """Implements `NameServer` for the main loop. Call `run` in the parent's TaskGroup."""
 
     def __init__(self, server: DnsServer) -> None:
         self._server = server
         self._side = SideLoop("names")
         self._runs = asyncio.Event()
         self._asking = asyncio.Lock()
-        """Held while something runs on the thread, which must not end before."""
+        """Held during a call to the thread, so that the thread is not stopped meanwhile."""
 
     async def run(self) -> None:
-        """Answer until cancelled."""
+        """Serve DNS until cancelled."""
         async with self._side.running():
             self._runs.set()
             try:
@@ -173,7 +173,7 @@ class NamesThread:
                 async with self._asking:
                     pass
 
-    # --- seams.NameServer
+    # --- the DNS server interface
 
     def install(self, book: Book) -> None:
         self._server.install(book)
@@ -183,7 +183,7 @@ class NamesThread:
             return ""
         async with self._asking:
             if not self._runs.is_set():
-                return "the name server does not run"
+                return "the DNS server is not running"
             return await self._side.run(self._server.serve(network_id, address))
 
     async def keep(self, network_ids: Collection[str]) -> None:
@@ -195,7 +195,7 @@ class NamesThread:
 
 
 class StoreAtHome:
-    """Implements `seams.StateMachine` on the side loop, for a store that lives at home."""
+    """Implements `StateMachine` on the Raft thread, for a store that is owned by the main loop."""
 
     def __init__(self, store: Store, side: SideLoop) -> None:
         self._store = store
@@ -205,9 +205,10 @@ class StoreAtHome:
         self._side.post(lambda: self._store.apply(index, entry))
 
     async def snapshot(self) -> Iterable[bytes]:
-        """Return the state after everything that was applied here, which home may yet have to do.
+        """Return a snapshot, once the main loop has applied all earlier entries.
 
-        The pieces are made on the side loop: rows in a snapshot are written to by nobody.
+        The chunks are serialized on the Raft thread, which is safe because snapshot rows are
+        immutable.
         """
         return await self._side.ask(self._store.as_bytes)
 
@@ -217,7 +218,7 @@ class StoreAtHome:
 
 
 class ConsensusThread:
-    """Implements `seams.Consensus` at home. `run` in the parent's TaskGroup."""
+    """Implements `Consensus` for the main loop. Call `run` in the parent's TaskGroup."""
 
     def __init__(self, node: RaftNode, side: SideLoop) -> None:
         self._node = node
@@ -225,8 +226,9 @@ class ConsensusThread:
         self._leadership = LeadershipWatch(0)
 
     async def run(self) -> None:
-        """Take part until cancelled. Raises as `RaftNode.run`; or AssertionError, when the
-        state machine could not apply what it must.
+        """Run Raft until cancelled.
+
+        Raises as `RaftNode.run`, or AssertionError if the state machine fails to apply an entry.
         """
         async with TaskGroup() as tasks:
             watching = tasks.create_task(self._side.until_a_post_fails())
@@ -251,7 +253,7 @@ class ConsensusThread:
     def _publish(self, leadership: Leadership) -> None:
         self._leadership.publish(leadership)
 
-    # --- seams.Consensus
+    # --- the consensus interface
 
     @property
     def node_id(self) -> str:

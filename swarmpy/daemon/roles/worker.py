@@ -1,4 +1,4 @@
-"""What a worker answers to the CLI of its own machine: whom to ask instead."""
+"""The local socket of a worker, which directs the CLI to the managers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ STOP_GRACE_S = 0.5
 
 
 class WorkerPart:
-    """Serves the local socket; every call of the control API is refused with the way to go."""
+    """Serves the local socket, and rejects control API calls with the managers' addresses."""
 
     def __init__(self, socket_path: Path, known: KnownManagers, status: NodeStatus) -> None:
         self._socket_path = socket_path
@@ -39,6 +39,6 @@ class WorkerPart:
     def _refusal(self) -> WrongState:
         managers = ", ".join(address.rpartition(":")[0] for address in self._known.api_addresses())
         return WrongState(
-            "this node is a worker: it cannot speak for the swarm",
+            "this node is a worker and cannot manage the swarm",
             remedy=f"run the command on a manager ({managers or 'none is known'})",
         )

@@ -1,1 +1,1 @@
-"""Who is there and where tasks answer, agreed upon by rumour."""
+"""A pure SWIM state machine with Lifeguard extensions, and a gossiped table of task endpoints."""

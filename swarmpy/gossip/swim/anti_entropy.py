@@ -1,12 +1,12 @@
-"""Finds what two nodes know differently, with bytes in proportion to the difference.
+"""Anti-entropy: repairs differences between two nodes, with traffic proportional to the difference.
 
-    A ── digest, on pings and by itself ──> B        equal: nothing more
-    A <── short fingerprints of what changed lately ── B
-    A ── what B lacks; which of B's it wants ──────> B
-    A <── those ── B
+    A ── digest, on a ping or alone ──────────────────> B        if equal, done
+    A <── short fingerprints of recent changes ──────── B
+    A ── entries that B lacks; a request for B's ─────> B
+    A <── the requested entries ─────────────────────── B
 
-When that finds nothing twice and the digests still differ, the difference is older, and
-`streams.py` finds it.
+If two rounds find nothing and the digests still differ, the difference is older, and
+`stream_sync.py` repairs it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarmpy.gossip.swim.context import PACKET_BYTES, Desk
-from swarmpy.gossip.swim.member import SHORT, Member
+from swarmpy.gossip.swim.fingerprint import SHORT_MASK, Member
 from swarmpy.gossip.swim.membership import Roster
 from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
 from swarmpy.gossip.swim.table import Recent, Table
@@ -30,14 +30,14 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 LISTED_MOST = 300
-"""Short fingerprints in one packet: 4 bytes each."""
+"""Limit on short fingerprints per packet, at 4 bytes each."""
 FRUITLESS_MOST = 2
 ANSWERS_A_SECOND = 20
-"""Digests answered: more than a member gets when each of the others sends its share."""
+"""Rate limit on responses to digests. It is above what a member receives in normal operation."""
 
 
 class Differences:
-    """Digests out and in, and what follows from them."""
+    """Exchanges digests and repairs the recent differences that they reveal."""
 
     def __init__(self, desk: Desk, roster: Roster, table: Table, streams: Streams) -> None:
         self._desk = desk
@@ -49,20 +49,20 @@ class Differences:
         self._answered_at = 0.0
 
     def digest(self) -> GossipDigest:
-        """Return what all that is known here comes to."""
+        """Return the digest of the member list and the endpoint table."""
         return GossipDigest(members=self._roster.total, endpoints=self._table.total)
 
     def send_digest(self) -> None:
-        """Send it to one member by chance."""
+        """Send the digest to one random member."""
         for member in self._roster.pick(1, lambda member: member.is_up):
             packet = GossipPacket(sender_id=self._desk.me.node_id, digest=self.digest())
             self._desk.fill(packet, self._roster.alive)
-            self._desk.send(member.said.address, packet)
+            self._desk.send(member.info.address, packet)
 
-    # --- what comes in
+    # --- incoming messages
 
     def answer(self, digest: GossipDigest, sender: Member, now: float) -> None:
-        """Tell a member whose digest differs what changed here lately."""
+        """If a member's digest differs, send it the fingerprints of recent changes."""
         mine = self.digest()
         if digest == mine:
             return
@@ -82,10 +82,10 @@ class Differences:
             )
             me = self._desk.me.node_id
             packet = GossipPacket(sender_id=me, recent=recent, digest=mine)
-            self._desk.send(sender.said.address, packet)
+            self._desk.send(sender.info.address, packet)
 
     def compare(self, packet: GossipPacket, sender: Member, now: float) -> None:
-        """Send a member what it lacks, and ask for what it has and we lack."""
+        """Send a member the entries that it lacks, and request those that this node lacks."""
         recent, theirs, mine = packet.recent, packet.digest, self.digest()
         want = GossipWant()
         members: list[int] = []
@@ -102,7 +102,7 @@ class Differences:
         if wants:
             self._desk.changed_at = now
             packet = GossipPacket(sender_id=self._desk.me.node_id, want=want)
-            self._desk.send(sender.said.address, packet)
+            self._desk.send(sender.info.address, packet)
         self._give(members, endpoints, sender)
         fresh_s = now - self._desk.profile.busy_s
         is_fresh = _changed_after(self._roster.recent, members, fresh_s, now) or _changed_after(
@@ -112,15 +112,15 @@ class Differences:
             self._fruitless += 1
             if self._fruitless >= FRUITLESS_MOST:
                 self._fruitless = 0
-                self._streams.compare_all(sender.said.address, self.digest(), now)
+                self._streams.compare_all(sender.info.address, self.digest(), now)
         else:
             self._fruitless = 0
 
     def give(self, want: GossipWant, sender: Member) -> None:
-        """Send what was asked for."""
+        """Send the requested entries."""
         self._give(want.members[:LISTED_MOST], want.endpoints[:LISTED_MOST], sender)
 
-    # --- what goes out
+    # --- outgoing messages
 
     def _give(self, members: Sequence[int], endpoints: Sequence[int], to: Member) -> None:
         rumours = [
@@ -142,7 +142,7 @@ class Differences:
             self._give_on_stream(rumours, entries, to)
             return
         for packet in _packed(self._desk.me.node_id, rumours, entries):
-            self._desk.send(to.said.address, packet)
+            self._desk.send(to.info.address, packet)
 
     def _give_on_stream(
         self, rumours: list[GossipRumour], entries: list[GossipEndpoint], to: Member
@@ -150,10 +150,10 @@ class Differences:
         me, step = self._desk.me, ENTRIES_MOST
         for start in range(0, len(rumours), step):
             part = GossipSet(rumours=rumours[start : start + step])
-            self._desk.open_stream(to.said.address, GossipFrame(sender=me, set=part))
+            self._desk.open_stream(to.info.address, GossipFrame(sender=me, set=part))
         for start in range(0, len(entries), step):
             part = GossipSet(endpoints=entries[start : start + step])
-            self._desk.open_stream(to.said.address, GossipFrame(sender=me, set=part))
+            self._desk.open_stream(to.info.address, GossipFrame(sender=me, set=part))
 
     def _may_answer(self, now: float) -> bool:
         gained = (now - self._answered_at) * ANSWERS_A_SECOND
@@ -170,15 +170,15 @@ def _listed(recent: Recent[str] | Recent[tuple[str, str]], now: float) -> Iterab
 
 
 def _ranges(shorts: list[int]) -> list[tuple[int, int]]:
-    """Return ranges that cover all numbers, each with about LISTED_MOST of these at most.
+    """Partition the fingerprint space into ranges that hold about one packet of `shorts` each.
 
-    Each packet speaks for its range alone, so that a lost one is not taken for a lack.
+    Each packet describes only its own range, so a lost packet is not mistaken for missing entries.
     """
     if len(shorts) <= LISTED_MOST:
-        return [(0, SHORT)]
+        return [(0, SHORT_MASK)]
     ordered = sorted(set(shorts))
     starts = [0, *ordered[LISTED_MOST::LISTED_MOST]]
-    ends = [start - 1 for start in starts[1:]] + [SHORT]
+    ends = [start - 1 for start in starts[1:]] + [SHORT_MASK]
     return list(zip(starts, ends, strict=True))
 
 
@@ -188,7 +188,7 @@ def _lacking(
     listed: Iterable[int],
     now: float,
 ) -> list[int]:
-    """Return what changed here lately, is in the range, and is not listed there."""
+    """Return the recent local changes that are in the peer's range but not in its list."""
     theirs = set(listed)
     low, high = recent.low, recent.high
     return [short for short in known.changed(now) if low <= short <= high and short not in theirs]
@@ -204,7 +204,7 @@ def _changed_after(
 def _packed(
     sender_id: str, rumours: list[GossipRumour], entries: list[GossipEndpoint]
 ) -> list[GossipPacket]:
-    """Return as few packets as hold all of these, in order."""
+    """Pack the entries, in order, into as few packets as possible."""
     packets: list[GossipPacket] = []
     free = 0
     messages: list[GossipRumour | GossipEndpoint] = [*rumours, *entries]

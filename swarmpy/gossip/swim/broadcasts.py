@@ -1,8 +1,8 @@
-"""What waits to be told, each a number of times, the least told and newest first.
+"""A transmit-limited broadcast queue: the least transmitted and newest messages go first.
 
-Source: hashicorp/memberlist's transmit-limited queue; with many waiting, each goes out a few
-times only, since a queue that sends each as often as a lone one chokes on bursts: 1,000 updates
-at 16 sends each would keep every packet full for half a minute.
+Source: hashicorp/memberlist's TransmitLimitedQueue. Unlike it, this queue lowers the retransmit
+limit during a burst: 1,000 updates at 16 transmissions each would fill every packet for half a
+minute.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-Told = TypeVar("Told", bound=Message)
+MessageT = TypeVar("MessageT", bound=Message)
 
 
-class Rumours(Generic[Told]):
-    """A bounded queue by subject: news about a subject replace what was said before."""
+class Rumours(Generic[MessageT]):
+    """A bounded queue in which a new message replaces the queued one with the same subject."""
 
     def __init__(self, most: int, lone: int, crowd_sends: int) -> None:
         self._most = most
@@ -24,19 +24,19 @@ class Rumours(Generic[Told]):
         self._crowd_sends = crowd_sends
         self._serial = 0
         self._waiting: dict[Hashable, list[int]] = {}
-        """Subject -> [times sent, minus serial, size]; beside it the message."""
-        self._messages: dict[Hashable, Told] = {}
+        """Subject -> [transmissions, negated serial number, size in bytes]."""
+        self._messages: dict[Hashable, MessageT] = {}
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     @property
     def is_crowded(self) -> bool:
-        """Whether digests have to help."""
+        """Whether so many messages are queued that dissemination relies on anti-entropy."""
         return len(self._waiting) > self._lone
 
-    def add(self, subject: Hashable, message: Told) -> None:
-        """Tell this; what waits longest is dropped when there is no room."""
+    def add(self, subject: Hashable, message: MessageT) -> None:
+        """Queue a message. If the queue is full, the oldest message is dropped."""
         self._serial += 1
         self._waiting.pop(subject, None)
         size = message.ByteSize()
@@ -45,10 +45,10 @@ class Rumours(Generic[Told]):
         if len(self._waiting) > self._most:
             self._drop(next(iter(self._waiting)))
 
-    def take(self, space: int, sends: int) -> tuple[list[Told], int]:
-        """Return messages for one packet and the bytes they need in it, at most `space`.
+    def take(self, space: int, sends: int) -> tuple[list[MessageT], int]:
+        """Return messages for one packet and their total size, which is at most `space` bytes.
 
-        `sends` is how often each is told while few wait.
+        `retransmit_limit` applies outside a burst.
         """
         waiting = self._waiting
         if not waiting:
@@ -56,7 +56,7 @@ class Rumours(Generic[Told]):
         if len(waiting) > self._lone:
             sends = self._crowd_sends
         items = sorted(waiting.items(), key=_least_told) if len(waiting) > 1 else [*waiting.items()]
-        taken: list[Told] = []
+        taken: list[MessageT] = []
         used = 0
         for subject, entry in items:
             if used + entry[2] > space:
@@ -71,7 +71,7 @@ class Rumours(Generic[Told]):
         return taken, used
 
     def drop(self, subject: Hashable) -> None:
-        """Say no more of this."""
+        """Remove the message about this subject, if there is one."""
         if subject in self._waiting:
             self._drop(subject)
 

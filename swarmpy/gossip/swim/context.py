@@ -1,9 +1,4 @@
-"""What all parts of one node's gossip share: settings, chance, and the trays for what goes out.
-
-What gossip wants sent: datagrams, and requests that open a stream.
-
-Where gossip's choices come from: outside, so that a seed replays them.
-"""
+"""The state shared by all components of the state machine, and its outgoing message types."""
 
 from __future__ import annotations
 
@@ -25,18 +20,20 @@ from swarmpy.pb.gossip_pb2 import (
 
 
 class Chance(Protocol):
-    """Part of `random.Random`."""
+    """The subset of `random.Random` that gossip uses. It is injected so that a seed
+    replays a run.
+    """
 
     def random(self) -> float:
         """Return a number in [0, 1)."""
 
     def shuffle(self, x: MutableSequence[Any], /) -> None:
-        """Put `x` into a random order, in place."""
+        """Shuffle `x` in place."""
 
 
 @dataclass(frozen=True, slots=True)
 class Datagram:
-    """One packet to one address; may be lost."""
+    """A packet to send over UDP. It may be lost."""
 
     address: str
     packet: GossipPacket
@@ -44,11 +41,10 @@ class Datagram:
 
 @dataclass(frozen=True, slots=True)
 class StreamRequest:
-    """One frame to be sent on a stream to an address.
+    """A frame to send on a new stream.
 
-    Every frame that comes back on it goes to `Gossip.receive_stream`, and what that returns
-    back on the stream, until either side has nothing more to say or some seconds passed.
-    That the stream fails needs no telling.
+    Pass each response to `Gossip.receive_stream` and send the frames that it returns on the same
+    stream, until the exchange ends or times out. Failures need not be reported.
     """
 
     address: str
@@ -57,24 +53,24 @@ class StreamRequest:
 
 @dataclass(frozen=True, slots=True)
 class Outbox:
-    """All that is to be sent now, in order."""
+    """The messages to send now, in order."""
 
     datagrams: tuple[Datagram, ...]
     streams: tuple[StreamRequest, ...]
 
 
 OVERHEAD_BYTES = 29 + 28
-"""Of a packet: what seals it, and the headers of UDP and IP."""
+"""Per-packet overhead: encryption, and the UDP and IP headers."""
 PACKET_BYTES = 1400 - OVERHEAD_BYTES
-"""What a packet may have; so it fits into every common MTU, tunnels included."""
+"""The largest payload. It fits every common MTU, including those of tunnels."""
 
 
 class Desk:
-    """Parts tell each other nothing but through here and through the tables."""
+    """The profile, RNG, broadcast queues and output buffers that all components share."""
 
     def __init__(self, me: GossipMember, profile: Profile, chance: Chance, now: float) -> None:
         self.me = me
-        """Replaced when it changes, never changed: it travels."""
+        """Replaced on each change and never mutated, because outgoing messages refer to it."""
         self.profile = profile
         self.chance = chance
         self.health = Health(profile.health_max)
@@ -85,21 +81,22 @@ class Desk:
         self.rumours: Rumours[GossipRumour] = Rumours(most, lone, crowd)
         self.endpoints: Rumours[GossipEndpoint] = Rumours(most, lone, crowd)
         self.changed_at = now
-        """When anything in the tables changed last, or was found to differ."""
+        """When the tables last changed or were found to differ from a peer's."""
         self.malformed = 0
 
     def is_busy(self, now: float) -> bool:
-        """Whether something changes, so that digests are worth more."""
+        """Return whether the state changed recently, in which case digests are sent more often."""
         return now - self.changed_at < self.profile.busy_s
 
     def has_news(self) -> bool:
-        """Whether any rumour waits."""
+        """Return whether any broadcast is queued."""
         return len(self.rumours) > 0 or len(self.endpoints) > 0
 
     def fill(self, packet: GossipPacket, alive: int) -> bool:
-        """Put rumours into what is free of a packet; return whether there were any.
+        """Piggyback queued broadcasts on a packet, and return whether any were added.
 
-        Endpoints are left half of it: members alone would keep them waiting in a big swarm.
+        Half of the space is reserved for endpoints, which member updates would starve in a large
+        swarm.
         """
         if not self.has_news():
             return False

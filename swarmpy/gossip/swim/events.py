@@ -1,7 +1,6 @@
-"""What gossip has to tell to whoever runs it, in order.
+"""The events that the state machine emits, in order.
 
-Events wake up; they are not the truth. Whoever missed one reads `Gossip.members()` and
-`Gossip.endpoints()`.
+Events are only notifications. The current state is in `Gossip.members()` and `Gossip.endpoints()`.
 """
 
 from __future__ import annotations
@@ -17,21 +16,21 @@ Key: TypeAlias = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class MemberJoined:
-    """A member is known for the first time."""
+    """A member was seen for the first time."""
 
     member: GossipMember
 
 
 @dataclass(frozen=True, slots=True)
 class MemberChanged:
-    """A living member says something new of itself: address, term, leader, a new life."""
+    """A live member changed its address, term, leader or epoch."""
 
     member: GossipMember
 
 
 @dataclass(frozen=True, slots=True)
 class MemberSuspected:
-    """A member does not answer; its endpoints stay visible."""
+    """A member failed a probe. Its endpoints stay visible."""
 
     node_id: str
     source_id: str
@@ -39,47 +38,49 @@ class MemberSuspected:
 
 @dataclass(frozen=True, slots=True)
 class MemberDead:
-    """A member is believed dead and its endpoints are hidden. May be told twice: the second
-    time when an uncertain death has become certain.
+    """A member was declared dead, and its endpoints are hidden.
+
+    The event is emitted a second time if an uncertain death becomes certain.
     """
 
     node_id: str
     certain: bool
-    """False: nobody confirmed it, or so many vanished at once that the fault may be ours.
-    Nothing but routes should follow from it."""
+    """False if the suspicion was not confirmed, or so many members failed at once that the problem
+    may be local. An uncertain death should affect only routing.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class MemberLeft:
-    """A member said good-bye."""
+    """A member left gracefully."""
 
     node_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class MemberBack:
-    """A member that was suspected, dead or gone is alive."""
+    """A member that was suspect, dead or left is alive again."""
 
     member: GossipMember
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointChanged:
-    """An endpoint is visible, for the first time, again, or with another content."""
+    """An endpoint was added, changed or made visible again."""
 
     endpoint: GossipEndpoint
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointHidden:
-    """An endpoint's owner is away. It comes back with its owner."""
+    """An endpoint's owner is down. The endpoint is shown again when the owner returns."""
 
     key: Key
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointGone:
-    """An endpoint was removed by its owner, or forgotten."""
+    """An endpoint was removed by its owner, or its owner was dropped."""
 
     key: Key
 

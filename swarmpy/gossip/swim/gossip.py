@@ -1,10 +1,9 @@
-"""One node's gossip: what came in and what time it is -> what to send, and what happened.
+"""The interface of the SWIM state machine: messages and time in, messages and events out.
 
-    shell ── receive, receive_stream, tick, put, ... ──> Gossip ── outbox(), events() ──> shell
+    caller ── receive, receive_stream, tick, put, ... ──> Gossip ── outbox(), events() ──> caller
 
-The whole interface. After every call that takes `now`, drain `outbox` and `events`, and call
-`tick` again at `wake_at`. `now` is in seconds, on any clock that never goes back: only
-differences count.
+After every call that takes `now`, drain `outbox` and `events`, and call `tick` again at `wake_at`.
+`now` is in seconds on any monotonic clock.
 """
 
 from __future__ import annotations
@@ -36,24 +35,24 @@ from swarmpy.pb.gossip_pb2 import (
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """What this node believes of one member."""
+    """The local view of one member."""
 
     member: GossipMember
     state: GossipState.ValueType
     age_s: float
-    """Since it is in this state."""
+    """Seconds since the member entered this state."""
     certain: bool
-    """False only for a death that nobody else vouches for."""
+    """False only for an uncertain death, which is local to this node."""
 
 
 REAP_S = 10.0
 
 
 class Gossip:
-    """Member `me` of a swarm. Not thread-safe; never blocks, never raises on what others send."""
+    """The state machine of member `me`. Not thread-safe; never blocks or raises on remote input."""
 
     def __init__(self, me: GossipMember, profile: Profile, chance: Chance, now: float) -> None:
-        """`me` needs node_id, address and epoch: larger than in any life of this node before."""
+        """`me` needs a node_id, an address, and an epoch above all earlier epochs of this node."""
         said = GossipMember()
         said.CopyFrom(me)
         assert validate.is_member(said)
@@ -86,10 +85,10 @@ class Gossip:
     # --- time and messages
 
     def join(self, members: Iterable[GossipMember], now: float, *, ask: bool = True) -> None:
-        """Believe these to be alive, and ask them for full sets in turn until three answered.
+        """Mark these members alive and, if `sync` is set, fetch the full state from up to three.
 
-        A member without node_id is only an address to ask. May be called again at any time.
-        The messages are kept: they must not change.
+        A member without a node_id is only an address to contact. This may be called again at any
+        time. The messages are retained and must not be modified.
         """
         addresses = []
         for member in members:
@@ -100,32 +99,32 @@ class Gossip:
             self._streams.join(addresses, now)
 
     def leave(self, now: float) -> None:
-        """Say good-bye. Tick for another second so that it is told, then stop."""
+        """Announce that this node leaves. Keep calling `tick` for a second to broadcast it."""
         self._own.leave(now)
         self._statement.leave(now)
 
     def receive(self, packet: GossipPacket, now: float) -> None:
-        """Take in a datagram: authentic, parsed, and not trusted to be sensible."""
+        """Handle a datagram that is authenticated and parsed, but not yet validated."""
         self._intake.receive(packet, now)
 
     def receive_stream(self, frame: GossipFrame, now: float) -> Iterator[GossipFrame]:
-        """Take in a frame of a stream, whoever opened it; return what to answer on it.
+        """Handle a frame from an incoming or outgoing stream, and return the response frames.
 
-        The answers are made as they are drawn, at most 200 entries each, so that the shell can
-        send one and let others work before it draws the next.
+        They are generated lazily, with at most 200 entries each, so that the caller can yield to
+        other work between frames.
         """
         return self._intake.receive_stream(frame, now)
 
     def refused(self, frame: GossipFrame, now: float) -> None:
-        """The host that this frame was to go to on a new stream says that nobody listens."""
+        """Report that the connection for this frame was refused."""
         if frame.HasField("ping"):
             self._probes.refused(frame.ping.number, now)
 
     def tick(self, now: float) -> None:
-        """Do what is due. Too early does nothing, late does it late."""
+        """Run the timers that are due. It is safe to call this early or late."""
         profile = self._desk.profile
         if now - self.wake_at > profile.probe_interval_s:
-            # We slept. What refutes our suspicions may be here, still unread.
+            # This process was paused, and refutations may still be waiting in the socket buffer.
             self._blind_until = now + profile.probe_interval_s
         if now >= self._blind_until:
             self._beliefs.expire(now)
@@ -145,7 +144,7 @@ class Gossip:
 
     @property
     def wake_at(self) -> float:
-        """When `tick` has something to do, if nothing comes in before."""
+        """When `tick` must next be called, unless a message arrives first."""
         profile, desk = self._desk.profile, self._desk
         gossip_at = NEVER
         if desk.has_news():
@@ -163,7 +162,7 @@ class Gossip:
         )
 
     def outbox(self) -> Outbox:
-        """Return what is to be sent, once."""
+        """Return and clear the outgoing messages."""
         desk = self._desk
         sent = Outbox(tuple(desk.datagrams), tuple(desk.streams))
         desk.datagrams.clear()
@@ -171,94 +170,98 @@ class Gossip:
         return sent
 
     def events(self) -> tuple[Event, ...]:
-        """Return what happened since the last call."""
+        """Return and clear the events since the last call."""
         events = tuple(self._desk.events)
         self._desk.events.clear()
         return events
 
-    # --- what this node says
+    # --- local updates
 
     def describe(self, now: float, **fields: str | int) -> None:
-        """Tell all these fields of this node's `GossipMember`. Costs a rumour when one is new."""
+        """Set fields of this node's `GossipMember`, and broadcast it if any has changed."""
         said = restated(self.me, **fields)
         if said is not None and not self._statement.is_leaving:
             self._statement.say(said, now)
 
     def put(self, endpoint: GossipEndpoint, now: float) -> None:
-        """Tell all about an endpoint of this node; owner and version are filled in here.
+        """Publish an endpoint of this node. The owner and version are filled in here.
 
-        The same content again costs nothing. At most `sensible.ENDPOINT_BYTES`.
+        Publishing the same content again does nothing. The size limit is `validate.ENDPOINT_BYTES`.
         """
         self._own.put(endpoint, now)
 
     def remove(self, key: Key, now: float) -> None:
-        """Tell all that an endpoint of this node is no more; one that is unknown is no error."""
+        """Withdraw an endpoint of this node. An unknown key is ignored."""
         self._own.remove(key, now)
 
     def settle(self, now: float) -> None:
-        """From now on, what this node has not put is not there.
+        """Withdraw this node's endpoints that have not been published in the current epoch.
 
-        Until then, endpoints that an earlier life of this node put, and that others still know,
-        stay as they are: a node that restarts calls this when it has looked at all its tasks.
+        Until this is called, endpoints from an earlier epoch stay in place. A restarted node calls
+        it after it has inspected all of its tasks.
         """
         self._own.settle(now)
 
     def forget(self, node_id: str, now: float) -> None:
-        """A node was removed from the swarm: drop it and its endpoints, and hear it no more."""
+        """Drop a node that was removed from the swarm, with its endpoints, and ignore its
+        messages.
+        """
         assert node_id != self.me.node_id
         self._roster.forget(node_id, now)
         self._table.forget(node_id)
 
-    # --- what this node knows
+    # --- queries
 
     @property
     def me(self) -> GossipMember:
-        """What this node says of itself. Not to be changed."""
+        """The local member's record. Do not modify it."""
         return self._desk.me
 
     def members(self, now: float) -> list[MemberView]:
-        """Return everybody, this node included, by id."""
+        """Return all members, including this node, sorted by id."""
         everybody = [self._roster.own, *self._roster.members.values()]
         views = [_view(member, now) for member in everybody]
         return sorted(views, key=lambda view: view.member.node_id)
 
     def member(self, node_id: str, now: float) -> MemberView | None:
-        """Return one of them; None when unknown."""
+        """Return one member, or None if it is unknown."""
         if node_id == self.me.node_id:
             return _view(self._roster.own, now)
         member = self._roster.members.get(node_id)
         return _view(member, now) if member is not None else None
 
     def endpoints(self) -> Iterator[GossipEndpoint]:
-        """Return every endpoint whose owner is alive or suspect. Not to be changed."""
+        """Return the endpoints whose owner is alive or suspect. Do not modify them."""
         return self._table.shown()
 
     @property
     def alive(self) -> int:
-        """How many members are alive or suspect, this node included."""
+        """The number of alive or suspect members, including this node."""
         return self._roster.alive
 
     @property
     def table_hash(self) -> int:
-        """64 bits over all endpoints, hidden ones too: equal on nodes that know the same."""
+        """A 64-bit hash of all endpoints, including hidden ones. Equal on nodes that are
+        in sync.
+        """
         return self._table.total
 
     @property
     def members_hash(self) -> int:
-        """The same over all members but those who certainly are no more."""
+        """The same hash for members, except those that have left or are certainly dead."""
         return self._roster.total
 
     @property
     def health(self) -> int:
-        """0 when this node does its duties in time, up to `Profile.health_max`."""
+        """Lifeguard's local health score, from 0 (healthy) to `Profile.health_max`."""
         return self._desk.health.score
 
     @property
     def malformed(self) -> int:
-        """How many packets, frames and entries in them made no sense and were dropped."""
+        """The number of packets, frames and entries that were dropped as invalid."""
         return self._desk.malformed
 
-    # --- inside
+    # --- internals
 
     @property
     def _digest_at(self) -> float:
@@ -269,7 +272,7 @@ class Gossip:
         return self._digested_at + profile.digest_interval_s
 
     def _gossip(self, now: float) -> None:
-        """Tell the news to some members, and to the lately dead, who may live to deny it."""
+        """Send broadcasts to random members, including recently dead ones, which may refute."""
         profile, desk, roster = self._desk.profile, self._desk, self._roster
         if not desk.has_news() or now < self._gossiped_at + profile.gossip_interval_s:
             return
@@ -281,7 +284,7 @@ class Gossip:
             packet = GossipPacket(sender_id=desk.me.node_id)
             if not desk.fill(packet, roster.alive):
                 return
-            desk.send(member.said.address, packet)
+            desk.send(member.info.address, packet)
 
 
 def _is_told(member: Member, dead_after: float) -> bool:
@@ -289,4 +292,4 @@ def _is_told(member: Member, dead_after: float) -> bool:
 
 
 def _view(member: Member, now: float) -> MemberView:
-    return MemberView(member.said, member.state, now - member.since, member.certain)
+    return MemberView(member.info, member.state, now - member.since, member.certain)

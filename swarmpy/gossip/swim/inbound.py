@@ -1,4 +1,4 @@
-"""Takes in what others send: authentic, parsed, and not trusted to be sensible."""
+"""Validates and dispatches incoming messages, which are already authenticated and parsed."""
 
 from __future__ import annotations
 
@@ -24,13 +24,15 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 BACK_S = 10.0
-"""For so long after one was found back, its word on others brings them back as well."""
+"""For this long after a member recovers from an uncertain death, its member list also revives other
+uncertainly dead members.
+"""
 PACKET_ENTRIES_MOST = 200
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """One node's gossip, in its parts."""
+    """The components of one state machine."""
 
     desk: Desk
     table: Table
@@ -43,19 +45,19 @@ class Parts:
 
 
 class Intake:
-    """Hands each part of a message to who knows what to do with it."""
+    """Passes each part of a message to the component that handles it."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
 
     def receive(self, packet: GossipPacket, now: float) -> None:
-        """Take in a datagram."""
+        """Handle a datagram."""
         if len(packet.rumours) + len(packet.endpoints) > PACKET_ENTRIES_MOST:
             self._parts.desk.malformed += 1
             return
         if self._parts.roster.is_forgotten(packet.sender_id):
             return
-        # Rumours come first: a newcomer's packet says with them who it is.
+        # Apply the updates first: a new member introduces itself in them.
         set_of = packet.sender_id if packet.pulled else ""
         self._take_entries(packet.rumours, packet.endpoints, set_of, now)
         if not packet.sender_id:
@@ -66,7 +68,7 @@ class Intake:
         self._take_body(packet, now)
 
     def receive_stream(self, frame: GossipFrame, now: float) -> Iterator[GossipFrame]:
-        """Take in a frame of a stream, whoever opened it; return what to answer on it."""
+        """Handle a frame from an incoming or outgoing stream, and return the response frames."""
         if self._parts.roster.is_forgotten(frame.sender.node_id):
             return iter(())
         if validate.is_member(frame.sender) and frame.sender.node_id != self._parts.desk.me.node_id:
@@ -113,7 +115,7 @@ class Intake:
         set_of: str,
         now: float,
     ) -> None:
-        """Take in what was told; `set_of` is whose table it is part of, when it is no news."""
+        """Apply updates. `synced_from` is the sender if they come from a sync, not a broadcast."""
         for rumour in rumours:
             if validate.is_rumour(rumour):
                 self._parts.beliefs.take(rumour, now, from_set=set_of)
@@ -136,7 +138,7 @@ class Intake:
         if copy.owner_id == self._parts.desk.me.node_id:
             self._parts.own.answer(copy, now)
         elif is_news and not self._parts.desk.endpoints.is_crowded:
-            # Beyond a few, digests spread them with fewer bytes.
+            # During a burst, anti-entropy spreads them with less traffic.
             self._parts.desk.endpoints.add(key_of(copy), copy)
 
     def _take_set(self, part: GossipSet, sender_id: str, now: float) -> None:
@@ -145,7 +147,7 @@ class Intake:
             return
         self._parts.streams.answered(now)
         sender = self._parts.roster.members.get(sender_id)
-        if sender is not None and now - sender.found_back_at < BACK_S:
+        if sender is not None and now - sender.recovered_at < BACK_S:
             for rumour in part.rumours:
                 self._parts.beliefs.believe(rumour, now)
         self._take_entries(part.rumours, part.endpoints, sender_id or "?", now)
@@ -158,7 +160,7 @@ class Intake:
     def _hear(self, node_id: str, now: float) -> None:
         member = self._parts.beliefs.heard(node_id, now)
         if member is not None:
-            self._parts.streams.ask_who_is_there(member.said.address, now)
+            self._parts.streams.ask_who_is_there(member.info.address, now)
 
     def _answer_ping(self, frame: GossipFrame) -> Iterator[GossipFrame]:
         if not self._parts.probes.is_meant(frame.ping):

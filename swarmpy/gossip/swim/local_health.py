@@ -1,11 +1,4 @@
-"""Did so many vanish at once that the fault is likely ours?
-
-Source: Rapid (Suresh et al., ATC 2018) acts on cuts, not on single nodes, for the same reason.
-
-How well this node does its own duties: who is slow blames others late.
-
-Source: Lifeguard (arXiv 1707.00788), local health multiplier.
-"""
+"""Detects that this node, rather than its peers, is the likely cause of failed probes."""
 
 from __future__ import annotations
 
@@ -13,7 +6,11 @@ from collections import deque
 
 
 class Health:
-    """0 is well; probes slow down by `factor`."""
+    """Lifeguard's local health multiplier (arXiv 1707.00788): an overloaded node probes more
+    slowly.
+
+    A score of 0 is healthy.
+    """
 
     def __init__(self, most: int) -> None:
         self.score = 0
@@ -21,19 +18,19 @@ class Health:
 
     @property
     def factor(self) -> int:
-        """What an interval is multiplied with."""
+        """The multiplier for the probe interval."""
         return 1 + self.score
 
     def probe_succeeded(self) -> None:
-        """An ack came in time."""
+        """Record a timely ack."""
         self._add(-1)
 
     def probe_failed(self, asked: int, nacks: int) -> None:
-        """No ack came. Helpers that did not even say so point at us: one each."""
+        """Record a failed probe. Each missing nack from an indirect prober adds one point."""
         self._add(asked - nacks if asked else 1)
 
     def was_doubted(self) -> None:
-        """Others took this node for dead: it answered too slowly."""
+        """Record that this node was too slow: it was suspected, or it missed a probe deadline."""
         self._add(1)
 
     def _add(self, points: int) -> None:
@@ -41,24 +38,28 @@ class Health:
 
 
 WINDOW_S = 60.0
-"""What counts as at once: the longest suspicion of a swarm of 1,000 fits in."""
+"""Deaths within this window count as simultaneous. It covers the longest suspicion at N = 1,000."""
 
 
 class Vanishing:
-    """The deaths of the last minute."""
+    """Tracks the deaths of the last minute. If there are many, the problem is probably local.
+
+    Rapid (Suresh et al., ATC 2018) acts on multi-node cuts for the same reason.
+    """
 
     def __init__(self, fraction: float) -> None:
         self._fraction = fraction
         self._deaths: deque[float] = deque()
 
     def note_death(self, now: float) -> None:
-        """One more is believed dead."""
+        """Record that a member was declared dead."""
         self._deaths.append(now)
 
     def is_mass(self, suspects: int, others: int, now: float) -> bool:
-        """Whether suspects and lately dead are more than the fraction of all, and more than one.
+        """Return whether suspects and recent deaths exceed both one and the fraction of all
+        members.
 
-        `others` counts the members that are up, without this node.
+        `others` is the number of members that are up, excluding this node.
         """
         while self._deaths and now - self._deaths[0] > WINDOW_S:
             self._deaths.popleft()

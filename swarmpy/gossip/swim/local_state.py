@@ -1,4 +1,4 @@
-"""The endpoints of this node itself, the only ones it may write."""
+"""The local node's endpoints, which are the only ones that it may write."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint
 
 
 class Own:
-    """What was put in this life, and the count of its changes."""
+    """The endpoints published in the current epoch, and their sequence counter."""
 
     def __init__(self, desk: Desk, table: Table) -> None:
         self._desk = desk
@@ -21,7 +21,7 @@ class Own:
         self._is_settled = False
 
     def put(self, endpoint: GossipEndpoint, now: float) -> None:
-        """Write an endpoint; the same content again is no change."""
+        """Write an endpoint, unless its content is unchanged."""
         key = key_of(endpoint)
         wanted = versioned(endpoint, self._desk.me.node_id, 0, 0)
         wanted.removed = False
@@ -32,7 +32,7 @@ class Own:
         self._write(wanted, now)
 
     def remove(self, key: Key, now: float) -> None:
-        """Write a tombstone, when there is something to bury."""
+        """Write a tombstone if this node owns a live entry with this key."""
         self._put.pop(key, None)
         known = self._table.get(key)
         me = self._desk.me.node_id
@@ -40,21 +40,21 @@ class Own:
             self._write(tombstone(key, me), now)
 
     def settle(self, now: float) -> None:
-        """Bury what earlier lives have put and this one has not."""
+        """Write tombstones for endpoints of earlier epochs that have not been published again."""
         self._is_settled = True
         for endpoint in self._table.of_owner(self._desk.me.node_id):
             if not endpoint.removed and key_of(endpoint) not in self._put:
                 self.remove(key_of(endpoint), now)
 
     def leave(self, now: float) -> None:
-        """Bury everything."""
+        """Write tombstones for all of this node's endpoints."""
         self._put.clear()
         self.settle(now)
 
     def answer(self, told: GossipEndpoint, now: float) -> None:
-        """Someone tells this in our name, with a version that beats what we know: set it right.
+        """Overwrite an entry that a peer sent in this node's name with a higher version.
 
-        So what an earlier life or a forgotten tombstone left behind ends when we hear of it.
+        This removes entries left over from an earlier epoch or an expired tombstone.
         """
         key = key_of(told)
         version = (told.version.epoch, told.version.sequence)
@@ -68,7 +68,7 @@ class Own:
             self._write(tombstone(key, told.owner_id), now)
 
     def follow_epoch(self, now: float) -> None:
-        """The swarm knew a later life of this node: say everything again in a later one still."""
+        """Republish all endpoints if this node's epoch was raised to refute a higher one."""
         if self._desk.me.epoch > self._epoch:
             self._begin_epoch(self._desk.me.epoch, now)
 

@@ -1,19 +1,15 @@
-"""What is believed of each member.
+"""The member list and SWIM's state transitions.
 
-    alive ──does not answer──> suspect ──in time nothing──> dead
-      ^                           │                          │
-      └────── a newer (epoch, incarnation), which only the member itself can make ──────┘
+    alive ──probe fails──> suspect ──suspicion timeout──> dead
+      ^                       │                            │
+      └── refutation: a higher (epoch, incarnation), which only the member can issue
 
-At one version the worse state holds, so that all nodes come to believe the same in whatever
-order they hear it. Two things stay a node's own business, told to nobody: an **uncertain**
-death, which nobody confirmed or which came with too many others, because the fault is then
-likely ours; and that such a member speaks to us again, which brings it back at once.
+At equal versions the worse state wins, so all nodes converge regardless of message order. Two
+transitions are local and not broadcast. One is an uncertain death: the suspicion was not confirmed,
+or too many members failed at once, so the problem is probably local. The other is the immediate
+recovery of such a member when a message from it arrives.
 
 Source: SWIM (Das, Gupta, Motivala 2002), Lifeguard, hashicorp/memberlist.
-
-What this node says of itself. Nobody else raises its version.
-
-Who is a member: everybody that this node ever heard of, and what they come to.
 """
 
 from __future__ import annotations
@@ -48,30 +44,30 @@ FORGOTTEN_MOST = 4096
 
 
 class Roster:
-    """All members but this node itself; `beliefs.py` says what becomes of them."""
+    """All known members and their digest. `MemberStateMachine` decides their state changes."""
 
     def __init__(self, desk: Desk) -> None:
         self.members: dict[str, Member] = {}
         self.others: list[Member] = []
-        """The same, in random order for whoever picks."""
+        """The values of `members` in random order, for peer selection."""
         self.newcomers: list[Member] = []
-        """Whoever was added since this was emptied last."""
+        """Members added since the prober last emptied this list."""
         self.dead: dict[str, Member] = {}
-        """Those to be tried again."""
+        """Dead members, which are pinged periodically."""
         self.alive = 1
-        """Members that are up, this node included."""
+        """The number of members that are up, including this node."""
         self.suspects = 0
         self.total = 0
-        """XOR of the fingerprints of all that count, this node included."""
+        """The XOR of the fingerprints of all members in the digest, including this node."""
         self.own = Member(desk.me, 0.0)
-        """What others believe of this node, if they have heard everything."""
+        """This node's own record, as an up-to-date peer would have it."""
         profile = desk.profile
         self.recent: Recent[str] = Recent(profile.recent_s, profile.recent_entries)
         self._desk = desk
         self._forgotten: dict[str, None] = {}
 
     def pick(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
-        """Return up to `count` different members that fit, by chance."""
+        """Return up to `count` distinct random members that satisfy `predicate`."""
         others, random = self.others, self._desk.chance.random
         total = len(others)
         picked: list[Member] = []
@@ -87,27 +83,27 @@ class Roster:
         return fitting[:count]
 
     def record(self, node_id: str) -> GossipRumour | None:
-        """Return all that is believed of one, this node included; None when unknown."""
+        """Return the full update for a member, which may be this node, or None if it is unknown."""
         me = self._desk.me.node_id
         member = self.own if node_id == me else self.members.get(node_id)
         return member.record(me) if member is not None else None
 
     def records(self) -> Iterator[GossipRumour]:
-        """Return the same of everybody."""
+        """Yield the full update for every member."""
         yield self.own.record("")
         for member in list(self.members.values()):
             yield member.record(self._desk.me.node_id)
 
     def is_forgotten(self, node_id: str) -> bool:
-        """Whether it was removed from the swarm."""
+        """Return whether the node was removed from the swarm."""
         return node_id in self._forgotten
 
     def takes(self, node_id: str) -> bool:
-        """Whether there is room for another member, and it was not removed."""
+        """Return whether the list has room and the node was not removed from the swarm."""
         return node_id not in self._forgotten and len(self.members) < self._desk.profile.members_max
 
     def add(self, said: GossipMember, now: float) -> Member:
-        """Add a member, up or not; whoever adds it says what counts."""
+        """Add a member. The caller updates the digest and the counters."""
         member = self.members[said.node_id] = Member(said, now)
         self.others.append(member)
         self.newcomers.append(member)
@@ -116,26 +112,26 @@ class Roster:
         return member
 
     def count(self, member: Member, now: float) -> None:
-        """Let the digest cover a member as it is now."""
-        member.print = member.fingerprint()
-        self.recent.note(member.print, member.said.node_id, now)
+        """Add a member's current state to the digest."""
+        member.digest_hash = member.fingerprint()
+        self.recent.note(member.digest_hash, member.info.node_id, now)
         if member.counts:
-            self.total ^= member.print
+            self.total ^= member.digest_hash
         self._desk.changed_at = now
 
     def uncount(self, member: Member) -> None:
-        """Take it out before it changes."""
-        self.recent.drop(member.print)
+        """Remove a member from the digest, before its state changes."""
+        self.recent.drop(member.digest_hash)
         if member.counts:
-            self.total ^= member.print
+            self.total ^= member.digest_hash
 
     def enter(self, member: Member, now: float, state: GossipState.ValueType) -> None:
-        """Leave whatever state a member was in for this one; counting is the caller's."""
+        """Move a member to a new state. The caller updates the digest."""
         if member.suspicion is not None:
             member.suspicion = None
             self.suspects -= 1
         if state == GOSSIP_STATE_ALIVE:
-            self.dead.pop(member.said.node_id, None)
+            self.dead.pop(member.info.node_id, None)
             if not member.is_up:
                 member.is_up = True
                 self.alive += 1
@@ -143,7 +139,7 @@ class Roster:
         member.state, member.since = state, now
 
     def forget(self, node_id: str, now: float) -> None:
-        """Drop a member for good."""
+        """Drop a member permanently."""
         self._forgotten[node_id] = None
         while len(self._forgotten) > FORGOTTEN_MOST:
             del self._forgotten[next(iter(self._forgotten))]
@@ -160,7 +156,7 @@ class Roster:
 
 
 class Statement:
-    """Says that it is there, something new, that it lives after all, and good-bye."""
+    """Broadcasts this node's own state: alive messages, refutations and the leave message."""
 
     def __init__(self, desk: Desk, roster: Roster) -> None:
         self.is_leaving = False
@@ -168,21 +164,21 @@ class Statement:
         self._roster = roster
 
     def begin(self, now: float) -> None:
-        """Count this node itself, and tell that it is there."""
+        """Add this node to the digest and broadcast that it is alive."""
         self._roster.own.since = now
         self._roster.count(self._roster.own, now)
         self._tell()
 
     def say(self, said: GossipMember, now: float) -> None:
-        """Say something new, with an incarnation that beats what was said before."""
+        """Broadcast a new record, which must have a higher version than the last one."""
         self._roster.uncount(self._roster.own)
-        self._desk.me = self._roster.own.said = said
+        self._desk.me = self._roster.own.info = said
         self._roster.own.version = version_of(said)
         self._roster.count(self._roster.own, now)
         self._tell()
 
     def leave(self, now: float) -> None:
-        """Say good-bye, and no longer answer what is said of this node."""
+        """Broadcast that this node leaves, and stop refuting."""
         self.is_leaving = True
         self._roster.uncount(self._roster.own)
         self._roster.own.state, self._roster.own.is_up, self._roster.own.since = (
@@ -194,7 +190,7 @@ class Statement:
         self._tell()
 
     def refute(self, state: GossipState.ValueType, version: Version, now: float) -> None:
-        """Others say this of us: when it beats what we said, say something newer."""
+        """Refute an update about this node with a higher version, unless the update is stale."""
         mine = self._roster.own.version
         if self.is_leaving or version < mine or (version == mine and state == GOSSIP_STATE_ALIVE):
             return
@@ -210,7 +206,7 @@ class Statement:
 
 
 def restated(before: GossipMember, **fields: str | int) -> GossipMember | None:
-    """Return the next thing that a member says of itself; None when these fields are no news."""
+    """Return the record with these fields and the next incarnation, or None if nothing changes."""
     if all(getattr(before, name) == value for name, value in fields.items()):
         return None
     said = GossipMember()
@@ -225,7 +221,7 @@ NEVER = float("inf")
 
 
 class Beliefs:
-    """Changes the roster, tells others, and shows and hides endpoints."""
+    """Applies state changes to the member list, broadcasts them, and shows or hides endpoints."""
 
     def __init__(self, desk: Desk, roster: Roster, table: Table, statement: Statement) -> None:
         self._desk = desk
@@ -238,18 +234,18 @@ class Beliefs:
 
     @property
     def next_deadline(self) -> float:
-        """When the next suspicion ends; perhaps earlier than it really does."""
+        """When the next suspicion times out. The result may be too early, but never too late."""
         while self._deadlines and self._deadlines[0][2].suspicion is None:
             heappop(self._deadlines)
         return self._deadlines[0][0] if self._deadlines else NEVER
 
-    # --- what is told
+    # --- incoming updates
 
     def take(self, rumour: GossipRumour, now: float, *, from_set: str = "") -> None:
-        """Take in what is told of one member.
+        """Apply an update about one member.
 
-        `from_set` is who told it as part of a table, not as news: a death is then doubted
-        first, since it may be long refuted.
+        `synced_from` is the sender if the update comes from a state sync. A death is then treated
+        as a suspicion, because it may have been refuted long ago.
         """
         told, state = rumour.member, rumour.state
         version = version_of(told)
@@ -268,32 +264,34 @@ class Beliefs:
             self._end(told.node_id, version, state, now)
 
     def take_alive(self, said: GossipMember, now: float, *, is_news: bool = True) -> None:
-        """Take in what a member says of itself; without news, nobody else is told."""
+        """Apply an alive message. Without `broadcast`, a new member is not announced to others."""
         node_id, version = said.node_id, version_of(said)
         member = self._roster.members.get(node_id)
         if member is None:
             self._join(copy_of(said) if is_news else said, now, is_news=is_news)
             return
         if version <= member.version:
-            if version == member.version > version_of(member.said):
+            if version == member.version > version_of(member.info):
                 self._rewrite(member, said, now)
             return
         was = member.state
         self._roster.uncount(member)
         self._roster.enter(member, now, GOSSIP_STATE_ALIVE)
-        member.said, member.version = copy_of(said), version
+        member.info, member.version = copy_of(said), version
         self._roster.count(member, now)
         self._desk.rumours.add(node_id, member.rumour(""))
         if was == GOSSIP_STATE_ALIVE:
-            self._desk.events.append(MemberChanged(member.said))
+            self._desk.events.append(MemberChanged(member.info))
         else:
-            self._desk.events.append(MemberBack(member.said))
+            self._desk.events.append(MemberBack(member.info))
             self._table.show(node_id)
 
     def suspect(
         self, node_id: str, version: Version, source: str, now: float, *, refused: bool = False
     ) -> None:
-        """`source` got no answer from a member; or was `refused`, when nobody listens there."""
+        """Record that `source` failed to probe a member, and whether its connection was
+        `refused`.
+        """
         member = self._roster.members.get(node_id)
         if member is None or not member.is_up or version < member.version:
             return
@@ -315,13 +313,13 @@ class Beliefs:
         self._desk.events.append(MemberSuspected(node_id, source))
 
     def was_refused(self, node_id: str, version: Version, now: float) -> None:
-        """A connection of our own was refused, too late for the probe it was part of."""
+        """Record a refused connection that was reported after its probe had ended."""
         member = self._roster.members.get(node_id)
         if member is not None and member.suspicion is not None:
             self.suspect(node_id, version, self._desk.me.node_id, now, refused=True)
 
     def expire(self, now: float) -> None:
-        """Declare dead whose time is over."""
+        """Declare members dead whose suspicion has timed out."""
         while self.next_deadline <= now:
             _, _, member = heappop(self._deadlines)
             suspicion = member.suspicion
@@ -333,7 +331,7 @@ class Beliefs:
             self._bury(member, GOSSIP_STATE_DEAD, now, certain=certain)
 
     def heard(self, node_id: str, now: float) -> Member | None:
-        """A member itself spoke to us: return it when it was uncertainly dead and is back."""
+        """Record a message from a member. If it was uncertainly dead, revive it and return it."""
         member = self._roster.members.get(node_id)
         if member is None or member.certain:
             return None
@@ -341,7 +339,7 @@ class Beliefs:
         return member
 
     def believe(self, rumour: GossipRumour, now: float) -> None:
-        """Bring back whom one who has just been found back says to be alive."""
+        """Revive an uncertainly dead member that a recently recovered peer reports as alive."""
         member = self._roster.members.get(rumour.member.node_id)
         alive = rumour.state == GOSSIP_STATE_ALIVE
         if member is None or member.certain or not alive:
@@ -349,7 +347,7 @@ class Beliefs:
         if version_of(rumour.member) == member.version:
             self._find_back(member, now)
 
-    # --- changes of state
+    # --- state transitions
 
     def _join(self, said: GossipMember, now: float, *, is_news: bool) -> None:
         if not self._roster.takes(said.node_id):
@@ -359,16 +357,16 @@ class Beliefs:
         self._roster.alive += 1
         if is_news:
             self._desk.rumours.add(said.node_id, member.rumour(""))
-        self._desk.events.append(MemberJoined(member.said))
+        self._desk.events.append(MemberJoined(member.info))
         self._table.show(said.node_id)
 
     def _learn(self, told: GossipMember, now: float) -> None:
-        """Take in what a rumour about doubts says besides, if it says it."""
+        """Add an unknown member from a suspect message, if the message has its full record."""
         if told.address and told.node_id not in self._roster.members:
             self._join(copy_of(told), now, is_news=True)
 
     def _learn_dead(self, told: GossipMember, version: Version, now: float) -> bool:
-        """Return whether a death that a table tells of needs no doubt: nobody knew the dead."""
+        """Record a synced death of an unknown member. Return False if the member is known."""
         if told.node_id in self._roster.members:
             return False
         if told.address and self._roster.takes(told.node_id):
@@ -410,10 +408,10 @@ class Beliefs:
         self._roster.count(member, now)
         self._tell_end(member)
         if was_up:
-            self._table.hide(member.said.node_id, now)
+            self._table.hide(member.info.node_id, now)
 
     def _tell_end(self, member: Member) -> None:
-        node_id, desk = member.said.node_id, self._desk
+        node_id, desk = member.info.node_id, self._desk
         if member.state == GOSSIP_STATE_LEFT:
             self._roster.dead.pop(node_id, None)
             desk.events.append(MemberLeft(node_id))
@@ -429,14 +427,14 @@ class Beliefs:
         self._roster.uncount(member)
         self._roster.enter(member, now, GOSSIP_STATE_ALIVE)
         self._roster.count(member, now)
-        member.found_back_at = now
-        self._desk.events.append(MemberBack(member.said))
-        self._table.show(member.said.node_id)
+        member.recovered_at = now
+        self._desk.events.append(MemberBack(member.info))
+        self._table.show(member.info.node_id)
 
     def _rewrite(self, member: Member, said: GossipMember, now: float) -> None:
-        """The version was known from doubts; now its content came as well."""
+        """Store the record for a version that was known only from a suspicion or death."""
         self._roster.uncount(member)
-        member.said = copy_of(said)
+        member.info = copy_of(said)
         self._roster.count(member, now)
 
     # --- suspicions
@@ -447,4 +445,4 @@ class Beliefs:
         heappush(self._deadlines, (member.suspicion.deadline, self._serial, member))
 
     def _tell_suspicion(self, member: Member, source: str) -> None:
-        self._desk.rumours.add(member.said.node_id, member.rumour(source))
+        self._desk.rumours.add(member.info.node_id, member.rumour(source))

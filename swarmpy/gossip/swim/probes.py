@@ -1,11 +1,11 @@
-"""Is it there? One member after the other is asked, directly, through others, and by a stream.
+"""SWIM's failure detector: probes one member at a time, directly, indirectly and over TCP.
 
-    ping ── ack_timeout_s ──> k ping requests, a ping on a stream ── interval ends ──> suspect
-      └────────────── ack ────────────── ack, from anybody ──────────────> it is there
+    ping ── ack_timeout_s ──> k ping requests and a TCP ping ── interval ends ──> suspect
+      └────────────── ack ────────────── ack, by any path ──────────────> alive
 
-A stream that is refused says more than one that is not answered: see suspicion.py.
+A refused TCP connection shortens the suspicion; see core/cluster/suspicion.py.
 
-Source: SWIM; Lifeguard for nacks and health; hashicorp/memberlist for the stream.
+Source: SWIM; Lifeguard for nacks and local health; hashicorp/memberlist for the TCP fallback.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from swarmpy.gossip.swim import member as fingerprint
+from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.context import Desk
 from swarmpy.gossip.swim.member import Member, Version
 from swarmpy.gossip.swim.membership import NEVER, Beliefs, Roster
@@ -30,9 +30,9 @@ from swarmpy.pb.gossip_pb2 import (
 
 NUMBERS = 1 << 32
 RELAYS_MOST = 256
-"""Pings for others under way; more requests are not answered."""
+"""Limit on concurrent pings on behalf of other members. Further requests are ignored."""
 KNOCKS_MOST = 8
-"""Streams of probes whose refusal is still waited for: it may come when the probe is over."""
+"""Limit on tracked TCP pings. A refusal may arrive after its probe has ended."""
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class _Relay:
 
 
 class Probes:
-    """At most one probe at a time, and pings on behalf of others."""
+    """Runs at most one probe at a time, and relays indirect probes for other members."""
 
     def __init__(self, desk: Desk, roster: Roster, beliefs: Beliefs, now: float) -> None:
         self._desk = desk
@@ -67,14 +67,14 @@ class Probes:
         self._probe: _Probe | None = None
         self._relays: dict[int, _Relay] = {}
         self._knocks: dict[int, tuple[str, Version]] = {}
-        """Number of a ping on a stream -> at whom."""
+        """The target of each TCP ping, by sequence number."""
         self._retry_at = now + desk.chance.random() * desk.profile.retry_interval_s
         self._retried: tuple[int, Member] | None = None
         self._me_tag = fingerprint.of_node(desk.me.node_id)
 
     @property
     def wake_at(self) -> float:
-        """When something is due."""
+        """When the next timer is due."""
         wake_at = self._next_at
         if self._probe is not None:
             wake_at = min(wake_at, self._probe.ends_at, self._probe.ask_others_at)
@@ -85,7 +85,9 @@ class Probes:
         return wake_at
 
     def tick(self, now: float, digest: Callable[[], GossipDigest]) -> bool:
-        """Do what is due; return whether a ping went out, which carries the digest."""
+        """Run the timers that are due. Return whether a ping, which carries the digest,
+        was sent.
+        """
         self._send_nacks(now)
         probe = self._probe
         if probe is not None and now >= probe.ask_others_at:
@@ -102,10 +104,12 @@ class Probes:
             self._retry(now, digest())
         return pinged
 
-    # --- what comes in
+    # --- incoming messages
 
     def answer(self, ping: GossipPing, sender_id: str) -> None:
-        """Ack a ping; to who is doubted, say so with it, that it can refute at once."""
+        """Ack a ping. If the sender is not considered alive, include that so it can
+        refute at once.
+        """
         if not self.is_meant(ping):
             return
         sender = self._roster.members.get(sender_id)
@@ -115,21 +119,21 @@ class Probes:
         if sender.state != GOSSIP_STATE_ALIVE and self._desk.profile.tells_suspects:
             packet.rumours.append(sender.rumour(self._desk.me.node_id))
         self._desk.fill(packet, self._roster.alive)
-        self._desk.send(sender.said.address, packet)
+        self._desk.send(sender.info.address, packet)
 
     def is_meant(self, ping: GossipPing) -> bool:
-        """Whether a ping is for this node, or for one that had its address before."""
+        """Return whether a ping is for this node, and not for an earlier node at this address."""
         return ping.target == self._me_tag
 
     def relay(self, request: GossipPingRequest, sender_id: str, now: float) -> None:
-        """Ping a member for another."""
+        """Ping a member on behalf of another."""
         sender = self._roster.members.get(sender_id)
         if sender is None or len(self._relays) >= RELAYS_MOST or not request.target_address:
             return
         profile = self._desk.profile
         number = self._new_number()
         nack_at = now + profile.ack_timeout_s * profile.nack_fraction
-        self._relays[number] = _Relay(sender.said.address, request.number, nack_at)
+        self._relays[number] = _Relay(sender.info.address, request.number, nack_at)
         tag = fingerprint.of_node(request.target_id)
         packet = GossipPacket(
             sender_id=self._desk.me.node_id, ping=GossipPing(number=number, target=tag)
@@ -137,14 +141,14 @@ class Probes:
         self._desk.send(request.target_address, packet)
 
     def take_ack(self, number: int) -> str:
-        """Take in that whoever was asked is there; return who, when we asked for ourselves."""
+        """Handle an ack. Return the target's id if it is for this node's own ping, else ""."""
         probe = self._probe
         if probe is not None and probe.number == number:
             self._probe = None
             self._desk.health.probe_succeeded()
-            return probe.member.said.node_id
+            return probe.member.info.node_id
         if self._retried is not None and self._retried[0] == number:
-            return self._retried[1].said.node_id
+            return self._retried[1].info.node_id
         relay = self._relays.pop(number, None)
         if relay is not None:
             packet = GossipPacket(ack=GossipAck(number=relay.number))
@@ -152,12 +156,12 @@ class Probes:
         return ""
 
     def take_nack(self, number: int, sender_id: str) -> None:
-        """A helper has no answer either, but is well itself."""
+        """Record a nack: the indirect prober is reachable, but got no ack either."""
         if self._probe is not None and self._probe.number == number:
             self._probe.nacks.add(sender_id)
 
     def refused(self, number: int, now: float) -> None:
-        """The stream that was to carry this ping was refused: nobody listens there."""
+        """Record that the connection for this TCP ping was refused."""
         knock = self._knocks.pop(number, None)
         if knock is None:
             return
@@ -166,7 +170,7 @@ class Probes:
         else:
             self._beliefs.was_refused(*knock, now)
 
-    # --- what is due
+    # --- timers
 
     def _begin(self, now: float, digest: GossipDigest) -> bool:
         self._next_at = now + self._desk.profile.probe_interval_s * self._desk.health.factor
@@ -186,13 +190,13 @@ class Probes:
         )
         if member.state != GOSSIP_STATE_ALIVE and self._desk.profile.tells_suspects:
             packet.rumours.append(member.rumour(me))
-            # It may have come back knowing nobody: then it learns here whom to answer.
+            # It may have restarted with an empty member list, and needs our address for the ack.
             packet.rumours.append(self._roster.own.rumour(me))
         self._desk.fill(packet, self._roster.alive)
-        self._desk.send(member.said.address, packet)
+        self._desk.send(member.info.address, packet)
 
     def _next_member(self) -> Member | None:
-        """Return the next that is up: in each round all, in a new order."""
+        """Return the next member that is up, in round-robin order that is reshuffled each round."""
         roster = self._roster
         self._place_newcomers()
         for _ in range(2):
@@ -205,7 +209,7 @@ class Probes:
         return None
 
     def _place_newcomers(self) -> None:
-        """Give each a random place in this round: the next may be minutes away."""
+        """Insert new members at random positions in this round, as the next may be minutes away."""
         newcomers = self._roster.newcomers
         if len(newcomers) > len(self._order):
             self._order += newcomers
@@ -225,28 +229,30 @@ class Probes:
         )
         request = GossipPingRequest(
             number=probe.number,
-            target_id=target.said.node_id,
-            target_address=target.said.address,
+            target_id=target.info.node_id,
+            target_address=target.info.address,
         )
         for helper in helpers:
             packet = GossipPacket(sender_id=self._desk.me.node_id, ping_request=request)
             self._desk.fill(packet, self._roster.alive)
-            self._desk.send(helper.said.address, packet)
+            self._desk.send(helper.info.address, packet)
         probe.asked = len(helpers)
-        self._knocks[probe.number] = (target.said.node_id, target.version)
+        self._knocks[probe.number] = (target.info.node_id, target.version)
         if len(self._knocks) > KNOCKS_MOST:
             del self._knocks[next(iter(self._knocks))]
         ping = GossipPing(number=probe.number, target=target.tag)
-        self._desk.open_stream(target.said.address, GossipFrame(sender=self._desk.me, ping=ping))
+        self._desk.open_stream(target.info.address, GossipFrame(sender=self._desk.me, ping=ping))
 
     def _fail(self, probe: _Probe, now: float) -> None:
         self._probe = None
         self._desk.health.probe_failed(probe.asked, min(probe.asked, len(probe.nacks)))
         member, me = probe.member, self._desk.me.node_id
-        self._beliefs.suspect(member.said.node_id, member.version, me, now, refused=probe.refused)
+        self._beliefs.suspect(member.info.node_id, member.version, me, now, refused=probe.refused)
 
     def _oversleep(self) -> None:
-        """Blame nobody: nobody else was asked, and the ack may be here, still unread."""
+        """Abandon a probe after a local pause: no indirect probe was sent and the ack may be
+        unread.
+        """
         self._probe = None
         self._desk.health.was_doubted()
 
@@ -262,7 +268,7 @@ class Probes:
             self._desk.send(relay.address, packet)
 
     def _retry(self, now: float, digest: GossipDigest) -> None:
-        """Ping one of the dead: partitions heal, and hosts come back, without anybody's help."""
+        """Ping a random dead member, so that partitions heal and hosts rejoin automatically."""
         roster = self._roster
         dead = list(roster.dead.values())
         pace = max(1.0, roster.alive / (4 * len(dead)))

@@ -1,10 +1,10 @@
-"""What needs a stream: full sets for who joins, and differences too old or too large for packets.
+"""State sync over streams, for joining nodes and differences too old or too large for packets.
 
-    A ── sums: what each owner's endpoints come to here ──> B
-    A <── all members; all endpoints of owners that differ; the names of those ── B
-    A ── its own endpoints of those owners ──> B
+    A ── a checksum of each owner's endpoints ────────────────────────────────> B
+    A <── all members; the endpoints and ids of the owners that differ ──────── B
+    A ── its own copies of those owners' endpoints ───────────────────────────> B
 
-Without sums the answer is everything there is: that is how a node joins.
+A request without checksums returns the full state, which is how a node joins.
 """
 
 from __future__ import annotations
@@ -30,22 +30,24 @@ from swarmpy.pb.gossip_pb2 import (
 Entry = TypeVar("Entry")
 
 ENTRIES_MOST = 200
-"""In one frame: 200 entries take about a millisecond, and the loop turns after each."""
+"""Limit per frame. 200 entries take about a millisecond, and the event loop runs between frames."""
 
 
 ANSWERS_MOST = 3
-"""Contacts that are asked for everything: two that lost all they knew may find each other first."""
+"""Contacts to sync with on join. One is not enough: two restarted nodes may find each
+other first.
+"""
 
 
 class Streams:
-    """Asks for full sets, and answers who asks."""
+    """Requests and serves state syncs."""
 
     def __init__(self, desk: Desk, roster: Roster, table: Table, now: float) -> None:
         self._desk = desk
         self._roster = roster
         self._table = table
         self._contacts: list[str] = []
-        """Addresses to ask until one has answered."""
+        """Join addresses that have not responded yet."""
         self._to_ask = 0
         self._is_awaiting = False
         self._ask_at = NEVER
@@ -54,11 +56,11 @@ class Streams:
 
     @property
     def wake_at(self) -> float:
-        """When the next contact is to be asked."""
+        """When the next contact is due."""
         return self._ask_at
 
     def join(self, addresses: Iterable[str], now: float) -> None:
-        """Ask these for a full set, one after the other, until one answers."""
+        """Request the full state from these addresses in turn, until enough have responded."""
         me = self._desk.me.address
         new = [address for address in addresses if address != me]
         self._desk.chance.shuffle(new)
@@ -69,7 +71,7 @@ class Streams:
             self._ask_at = now
 
     def tick(self, now: float) -> None:
-        """Ask the next contact."""
+        """Send a request to the next contact, if one is due."""
         if now < self._ask_at:
             return
         if not self._contacts:
@@ -82,20 +84,22 @@ class Streams:
         self._open(address, GossipSums())
 
     def compare_all(self, address: str, digest: GossipDigest, now: float) -> None:
-        """Find differences that lists of recent changes do not show."""
+        """Start a sync to find differences that the lists of recent changes do not show."""
         if not self._may(now):
             return
         self._open(address, GossipSums(digest=digest, sums=self._sums()))
 
     def ask_who_is_there(self, address: str, now: float) -> None:
-        """Ask one who has just been found back whom it knows to be alive."""
+        """Request the member list of a member that has just recovered."""
         if self._may(now):
-            # Another digest than ours, whatever theirs is: the answer has all members.
+            # Send an inverted digest to force a mismatch, so that the response has all members.
             digest = GossipDigest(members=~self._roster.total & (2**64 - 1))
             self._open(address, GossipSums(digest=digest, sums=self._sums()))
 
     def answered(self, now: float) -> None:
-        """A set came: go on until a few have answered, since the first may know as little."""
+        """Record a response. Continue with more contacts, as the first may have
+        incomplete state.
+        """
         if not self._is_awaiting:
             return
         self._is_awaiting = False
@@ -105,10 +109,10 @@ class Streams:
             self._contacts.clear()
         self._ask_at = now if self._contacts else NEVER
 
-    # --- answers
+    # --- responses
 
     def answer(self, sums: GossipSums, now: float) -> Iterator[GossipFrame]:
-        """Return all that differs, and ask for the same of the other."""
+        """Yield all entries that differ, and request the peer's copies of them."""
         if not self._may(now):
             return
         is_joining = not sums.HasField("digest")
@@ -128,7 +132,7 @@ class Streams:
             yield GossipFrame(sender=self._signature(), owners=part)
 
     def give(self, owners: GossipOwners) -> Iterator[GossipFrame]:
-        """Return everything of these owners."""
+        """Yield all endpoints of these owners."""
         yield from self._sets(self._of_owners(owners.owner_ids[:ENTRIES_MOST]))
 
     def _of_owners(self, owner_ids: Iterable[str]) -> Iterator[GossipEndpoint]:
@@ -163,7 +167,7 @@ class Streams:
 
 
 def batched(entries: Iterable[Entry], most: int) -> Iterator[list[Entry]]:
-    """Return lists of up to `most`, made as they are drawn."""
+    """Lazily yield lists of up to `size` entries."""
     part: list[Entry] = []
     for entry in entries:
         part.append(entry)

@@ -1,18 +1,16 @@
-"""The endpoints of a swarm as one node knows them: one writer for each key, its owner.
+"""The local copy of the swarm's endpoint table. Each key has one writer, its owner.
 
-    entry of an owner   up        shown
-                        away      hidden, and kept for hidden_s
-                        unknown   the same: it is shown once its owner is known
+    owner is up        the entry is visible
+    owner is down      the entry is hidden, and kept for hidden_s
+    owner is unknown   the same; it becomes visible once the owner is known
 
-Merging takes the larger of two entries in one total order (version, owner, fingerprint), so
-that the order of arrival, repetition and company of entries do not matter.
+A merge keeps the greater of two entries in the total order (version, owner, fingerprint), so the
+order, duplication and batching of updates do not matter.
 
-A removed endpoint stays as a tombstone for tombstone_s. That is long enough: a copy of the
-endpoint that outlived it would sit at a node that heard nothing of the owner's side for all
-that time, which therefore took the owner for dead, and drops what is hidden after hidden_s,
-half of it. Tombstones are not in the hash, so that nodes need not drop them at one moment.
-
-What changed lately, by short fingerprint, oldest first.
+A removed endpoint stays as a tombstone for tombstone_s. That is long enough: a stale copy could
+outlive it only on a node that was cut off from the owner for that whole time. Such a node has
+declared the owner dead and dropped its entries after hidden_s, which is half as long. Tombstones
+are not part of the hash, so nodes need not drop them at the same time.
 """
 
 from __future__ import annotations
@@ -21,17 +19,16 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Generic, TypeVar
 
-from swarmpy.gossip.swim import member
 from swarmpy.gossip.swim.context import Desk
 from swarmpy.gossip.swim.events import EndpointChanged, EndpointGone, EndpointHidden, Key
-from swarmpy.gossip.swim.member import SHORT
+from swarmpy.gossip.swim.fingerprint import SHORT_MASK, of_endpoint
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
 
 Subject = TypeVar("Subject")
 
 
 class Recent(Generic[Subject]):
-    """Finds every entry of a table by short fingerprint, and the latest changes by time."""
+    """Indexes a table's entries by short fingerprint, and its latest changes by time."""
 
     def __init__(self, kept_s: float, most: int) -> None:
         self._kept_s = kept_s
@@ -43,12 +40,12 @@ class Recent(Generic[Subject]):
         return short in self._subjects
 
     def subject(self, short: int) -> Subject | None:
-        """Return whose fingerprint this is, however old; None when it is nobody's here."""
+        """Return the subject with this short fingerprint, regardless of age, or None."""
         return self._subjects.get(short)
 
     def note(self, fingerprint: int, subject: Subject, now: float) -> None:
-        """Remember that a subject has just come to have this fingerprint."""
-        short = fingerprint & SHORT
+        """Record that a subject has changed and now has this fingerprint."""
+        short = fingerprint & SHORT_MASK
         self._subjects[short] = subject
         self._changed.pop(short, None)
         self._changed[short] = now
@@ -56,13 +53,15 @@ class Recent(Generic[Subject]):
             self._trim(now)
 
     def drop(self, fingerprint: int) -> None:
-        """Forget a fingerprint that is nobody's any more."""
-        short = fingerprint & SHORT
+        """Remove a fingerprint that is no longer current."""
+        short = fingerprint & SHORT_MASK
         self._subjects.pop(short, None)
         self._changed.pop(short, None)
 
     def changed(self, now: float) -> dict[int, float]:
-        """Return short fingerprint -> time of change, oldest first. Not to be changed."""
+        """Return the time of change by short fingerprint, oldest first. Do not modify the
+        result.
+        """
         self._trim(now)
         return self._changed
 
@@ -81,14 +80,14 @@ class Recent(Generic[Subject]):
 class Entry:
     """One endpoint or tombstone."""
 
-    __slots__ = ("endpoint", "print", "rank", "since")
+    __slots__ = ("endpoint", "fingerprint", "rank", "since")
 
     def __init__(self, endpoint: GossipEndpoint, now: float) -> None:
         version = endpoint.version
         self.endpoint = endpoint
-        self.print = member.of_endpoint(endpoint)
-        self.rank = (version.epoch, version.sequence, endpoint.owner_id, self.print)
-        """The larger holds."""
+        self.fingerprint = of_endpoint(endpoint)
+        self.rank = (version.epoch, version.sequence, endpoint.owner_id, self.fingerprint)
+        """The entry with the greater rank wins a merge."""
         self.since = now
 
 
@@ -100,7 +99,7 @@ class Owner:
     def __init__(self, away_since: float | None) -> None:
         self.keys: set[Key] = set()
         self.total = 0
-        """XOR of the fingerprints of all but tombstones."""
+        """The XOR of the fingerprints of all entries except tombstones."""
         self.away_since = away_since
         """None while the owner is up."""
 
@@ -110,16 +109,16 @@ def key_of(endpoint: GossipEndpoint) -> Key:
 
 
 def tombstone(key: Key, owner_id: str) -> GossipEndpoint:
-    """Return what stands for a removed endpoint; the version is filled in later."""
+    """Return the tombstone for a removed endpoint. The caller fills in the version."""
     return GossipEndpoint(network_id=key[0], task_id=key[1], owner_id=owner_id, removed=True)
 
 
 class Table:
-    """Entries by key, and by owner."""
+    """The endpoints, indexed by key and by owner."""
 
     def __init__(self, desk: Desk) -> None:
         self.total = 0
-        """XOR of the fingerprints of all but tombstones."""
+        """The XOR of the fingerprints of all entries except tombstones."""
         profile = desk.profile
         self.recent: Recent[Key] = Recent(profile.recent_s, profile.recent_entries)
         self._desk = desk
@@ -127,7 +126,7 @@ class Table:
         self._owners: dict[str, Owner] = {}
         self._up: set[str] = {desk.me.node_id}
         self._lapsed: dict[str, None] = {}
-        """Owners whose entries were dropped: none is taken before they are up again."""
+        """Owners whose entries were dropped. Their entries are rejected until they are up again."""
         self._tombstones: deque[tuple[float, Key]] = deque()
 
     def __len__(self) -> int:
@@ -139,7 +138,7 @@ class Table:
         return entry.endpoint if entry else None
 
     def shown(self) -> Iterator[GossipEndpoint]:
-        """Return what is there and whose owner is up."""
+        """Yield the endpoints whose owner is up, without tombstones."""
         for owner in list(self._owners.values()):
             if owner.away_since is None:
                 for key in list(owner.keys):
@@ -148,25 +147,25 @@ class Table:
                         yield entry.endpoint
 
     def of_owner(self, node_id: str) -> list[GossipEndpoint]:
-        """Return everything in one owner's name, tombstones too."""
+        """Return all entries of one owner, including tombstones."""
         owner = self._owners.get(node_id)
         return [self._entries[key].endpoint for key in sorted(owner.keys)] if owner else []
 
     def sums(self) -> dict[str, int]:
-        """Return each owner's total; owners of nothing but tombstones have 0."""
+        """Return each owner's checksum, which is 0 if it has only tombstones."""
         return {node_id: owner.total for node_id, owner in self._owners.items()}
 
     # --- entries
 
     def is_news(self, endpoint: GossipEndpoint) -> bool:
-        """Whether it is worth a merge: cheap, and sometimes wrongly true."""
+        """A cheap check before `merge`. It may return false positives."""
         old = self._entries.get(key_of(endpoint))
         return old is None or not _is_older(endpoint, old)
 
     def merge(self, endpoint: GossipEndpoint, now: float) -> bool:
-        """Take in an entry, from anywhere and in any order; return whether it was news.
+        """Merge an entry, in any order and from any source. Return whether the table changed.
 
-        The message is kept: it must not be part of a larger one, nor change.
+        The message is retained, so it must not be a submessage and must not be modified.
         """
         key = key_of(endpoint)
         old = self._entries.get(key)
@@ -186,7 +185,7 @@ class Table:
         return True
 
     def _owner_for(self, endpoint: GossipEndpoint, key: Key, now: float) -> Owner | None:
-        """Return whose list it goes to; None when it is not taken."""
+        """Return the entry's owner, or None if the entry is rejected."""
         owner_id = endpoint.owner_id
         if owner_id in self._lapsed:
             return None
@@ -200,20 +199,20 @@ class Table:
     def _put_in(self, key: Key, entry: Entry, owner: Owner, now: float) -> None:
         self._entries[key] = entry
         owner.keys.add(key)
-        self.recent.note(entry.print, key, now)
+        self.recent.note(entry.fingerprint, key, now)
         if entry.endpoint.removed:
             self._tombstones.append((now, key))
         else:
-            owner.total ^= entry.print
-            self.total ^= entry.print
+            owner.total ^= entry.fingerprint
+            self.total ^= entry.fingerprint
 
     def _take_out(self, key: Key, entry: Entry) -> None:
         owner = self._owners[entry.endpoint.owner_id]
         owner.keys.discard(key)
-        self.recent.drop(entry.print)
+        self.recent.drop(entry.fingerprint)
         if not entry.endpoint.removed:
-            owner.total ^= entry.print
-            self.total ^= entry.print
+            owner.total ^= entry.fingerprint
+            self.total ^= entry.fingerprint
 
     def _tell(self, key: Key, old: Entry | None, new: Entry, owner: Owner) -> None:
         if new.endpoint.removed:
@@ -225,7 +224,7 @@ class Table:
     # --- owners
 
     def show(self, node_id: str) -> None:
-        """An owner is up: so is all it owns."""
+        """Mark an owner as up and make its endpoints visible."""
         self._up.add(node_id)
         self._lapsed.pop(node_id, None)
         owner = self._owners.get(node_id)
@@ -237,7 +236,7 @@ class Table:
                 self._desk.events.append(EndpointChanged(endpoint))
 
     def hide(self, node_id: str, now: float) -> None:
-        """An owner is away: nothing is lost, and nothing of it shown."""
+        """Mark an owner as down and hide its endpoints, without dropping them."""
         self._up.discard(node_id)
         owner = self._owners.get(node_id)
         if owner is None or owner.away_since is not None:
@@ -248,7 +247,7 @@ class Table:
                 self._desk.events.append(EndpointHidden(key_of(endpoint)))
 
     def forget(self, node_id: str) -> None:
-        """Drop all of an owner, and take nothing of it before it is up again."""
+        """Drop an owner's entries, and reject new ones until it is up again."""
         self._up.discard(node_id)
         self._lapsed[node_id] = None
         while len(self._lapsed) > self._desk.profile.members_max:
@@ -264,7 +263,7 @@ class Table:
         del self._owners[node_id]
 
     def reap(self, now: float) -> None:
-        """Drop what has been remembered for long enough."""
+        """Drop expired tombstones and the entries of owners that have been down for too long."""
         profile = self._desk.profile
         while self._tombstones and now - self._tombstones[0][0] > profile.tombstone_s:
             at, key = self._tombstones.popleft()
@@ -278,14 +277,14 @@ class Table:
 
 
 def _is_older(endpoint: GossipEndpoint, entry: Entry) -> bool:
-    """Say so without a fingerprint, which most repetitions are not worth."""
+    """Detect a stale or duplicate entry without the cost of computing its fingerprint."""
     version = (endpoint.version.epoch, endpoint.version.sequence)
     known = entry.rank[:2]
     return version < known or (version == known and endpoint == entry.endpoint)
 
 
 def versioned(endpoint: GossipEndpoint, owner_id: str, epoch: int, sequence: int) -> GossipEndpoint:
-    """Return a copy in an owner's name."""
+    """Return a copy with this owner and version."""
     copy = GossipEndpoint()
     copy.CopyFrom(endpoint)
     copy.owner_id = owner_id

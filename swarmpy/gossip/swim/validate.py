@@ -1,4 +1,4 @@
-"""What is refused of what others send: it is authentic, but its sender may be broken or newer."""
+"""Validates incoming entries. They are authenticated, but the sender may be faulty or newer."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 TEXT_MOST = 128
-"""Characters of an id or address."""
+"""The maximum length of an id or address."""
 ENDPOINT_BYTES = 1024
-"""Of one endpoint: about sixty ports. It has to fit into a packet beside what else is in it."""
+"""The maximum size of an endpoint, about sixty ports. It must fit in a packet with other fields."""
 NUMBER_MOST = 1 << 62
-"""Of epochs, incarnations and sequences: something must be left to answer with."""
+"""The limit on epochs, incarnations and sequences. It leaves room to refute with a higher one."""
 
 
 def is_member(said: GossipMember) -> bool:
-    """Whether a member could have said this of itself."""
+    """Return whether a member record is valid."""
     return (
         0 < len(said.node_id) <= TEXT_MOST
         and 0 < len(said.address) <= TEXT_MOST
@@ -31,7 +31,7 @@ def is_member(said: GossipMember) -> bool:
 
 
 def is_rumour(rumour: GossipRumour) -> bool:
-    """Whether this can be told of a member."""
+    """Return whether a membership update is valid."""
     told = rumour.member
     if rumour.state == GOSSIP_STATE_ALIVE or told.address:
         if not is_member(told):
@@ -46,7 +46,7 @@ def is_rumour(rumour: GossipRumour) -> bool:
 
 
 def is_endpoint(endpoint: GossipEndpoint) -> bool:
-    """Whether an owner could have put this."""
+    """Return whether an endpoint is valid."""
     return (
         0 < len(endpoint.task_id) <= TEXT_MOST
         and 0 < len(endpoint.owner_id) <= TEXT_MOST

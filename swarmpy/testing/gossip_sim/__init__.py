@@ -1,1 +1,1 @@
-"""Gossip alone, in virtual time, from one seed: a thousand nodes on one core."""
+"""A deterministic simulation of gossip in virtual time, for up to a thousand nodes on one core."""

@@ -1,4 +1,4 @@
-"""Fate, as a seed plays it: a few kinds of trouble each, until all is healed."""
+"""Fault injection: each seed selects a few kinds of fault and injects them until `heal`."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from swarmpy.testing.gossip_sim.tasks import RESTORED_S, Tasks, pick
 DIET = (1, 4)
 BETWEEN_S = (0.2, 4.0)
 FREQUENT_S = (0.01, 0.4)
-"""Between two changes of tasks."""
+"""The range of delays between task changes."""
 CONTACTS = 3
 
 
 class Faults:
-    """Makes trouble; `heal` ends all of it."""
+    """Injects faults until `heal` is called."""
 
     def __init__(self, swarm: GossipSwarm, tasks: Tasks, story: GossipStory) -> None:
         self._swarm = swarm
@@ -49,12 +49,12 @@ class Faults:
             machine.wake_at = float("inf")
 
     def begin(self) -> None:
-        """Let tasks change and trouble come from now on."""
+        """Start changing tasks and injecting faults."""
         self._next_task()
         self._next_fault()
 
     def heal(self) -> None:
-        """End all trouble; whoever is down comes back."""
+        """Stop all faults and restart the nodes that are down."""
         self._is_over = True
         swarm = self._swarm
         swarm.weather.loss = 0.0
@@ -70,7 +70,7 @@ class Faults:
                 swarm.settle(machine)
         self._story.tell(swarm.now, "HEALED")
 
-    # --- a life of trouble
+    # --- scheduling
 
     def _next_task(self) -> None:
         if self._is_over:
@@ -104,7 +104,7 @@ class Faults:
     def _tell(self, event: str, machine: Machine) -> None:
         self._story.tell(self._swarm.now, event.upper(), node=machine.index)
 
-    # --- kinds
+    # --- kinds of fault; the method names appear in the trace
 
     def _crash(self, machine: Machine) -> None:
         self._swarm.crash(machine, host=self._rng.random() < 0.5)
@@ -151,7 +151,7 @@ class Faults:
         self._after(self._rng.choice((2, 20, 90)) * self._rng.random(), groups.clear)
 
     def _cut(self, machine: Machine) -> None:
-        """Cut some ways of one machine, each in one direction."""
+        """Cut some of a node's links in one direction."""
         cuts = self._swarm.weather.cuts
         others = [other.index for other in self._swarm.machines if other is not machine]
         some = self._rng.sample(others, self._rng.randint(1, len(others)))
@@ -179,4 +179,4 @@ class Faults:
 
 
 SETTLED_S = RESTORED_S
-"""After healing, whoever was down needs so long to find its own tasks."""
+"""How long restarted nodes need after healing to rediscover their tasks."""

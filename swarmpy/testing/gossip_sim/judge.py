@@ -1,4 +1,4 @@
-"""What gossip promises, looked at whenever a machine tells that something happened."""
+"""Checks gossip's safety invariants on every event, and its convergence at the end."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ Version = tuple[int, int]
 
 
 class Judge:
-    """Watches a swarm. Nobody but the owner writes a key, and no version ever goes back."""
+    """Checks that only the owner writes a key, and that versions never decrease."""
 
     def __init__(self, swarm: GossipSwarm, story: GossipStory) -> None:
         self._swarm = swarm
         self._story = story
         self._written: dict[tuple[Key, Version], bytes] = {}
         self._seen: dict[tuple[int, int, Key], Version] = {}
-        """(machine, its life, key) -> the version it showed last."""
+        """The last version seen, by (node index, epoch, key)."""
         self.deaths: list[tuple[float, int, str]] = []
-        """(when, who said so, of whom)."""
+        """Declared deaths as (time, index of the declaring node, id of the dead node)."""
         swarm.watchers.append(self._watch)
 
     def _watch(self, now: float, machine: Machine, event: Event) -> None:
@@ -45,15 +45,15 @@ class Judge:
             if before != content:
                 self._story.blame(now, f"{who} wrote {key} twice in version {version}")
         elif self._written.get((key, version)) != content:
-            self._story.blame(now, f"{who} shows of {key} what its owner never wrote")
+            self._story.blame(now, f"{who} has a value for {key} that its owner never wrote")
         seen = (machine.index, machine.epoch, key)
         if self._seen.get(seen, version) > version:
-            self._story.blame(now, f"{who} went back with {key} to {version}")
+            self._story.blame(now, f"{who} rolled {key} back to version {version}")
         self._seen[seen] = version
 
 
 def unequal(swarm: GossipSwarm) -> str:
-    """Return why the tables of all that are up are not one; empty when they are."""
+    """Describe how the tables of the running nodes differ, or return "" if they are equal."""
     hashes = {machine.gossip.table_hash for machine in swarm.up()}
     if len(hashes) > 1:
         return f"{len(hashes)} different tables on {len(swarm.up())} nodes"
@@ -62,7 +62,7 @@ def unequal(swarm: GossipSwarm) -> str:
 
 
 def untrue(swarm: GossipSwarm, tasks: Tasks) -> str:
-    """Return what a node shows wrongly; empty when all show exactly what runs."""
+    """Describe where a node's view differs from the actual state, or return "" if none does."""
     truth = tasks.all_of(swarm.up())
     for machine in swarm.up():
         if machine.gossip.alive != len(swarm.up()):
@@ -73,5 +73,5 @@ def untrue(swarm: GossipSwarm, tasks: Tasks) -> str:
             return f"node {machine.index} lacks {missing} endpoints and shows {extra} too many"
         for key, endpoint in shown.items():
             if endpoint.health != truth[key].health:
-                return f"node {machine.index} shows {key} as it was before"
+                return f"node {machine.index} has a stale value for {key}"
     return ""

@@ -1,4 +1,4 @@
-"""One simulated node: the real gossip on a clock of its own, that may be slow, paused or down."""
+"""A simulated node: the real state machine with its own clock. It may be slow, paused or down."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NEVER = float("inf")
 
 
 class Machine:
-    """Number `index`; its address is its number."""
+    """A simulated node, whose address is its `index`."""
 
     __slots__ = (
         "bytes_sent",
@@ -41,36 +41,36 @@ class Machine:
         self.epoch = 1_790_000_000_000
         self.offset_s = 0.0
         self.drift = 1.0
-        """Seconds of its clock in a second."""
+        """The rate of its clock relative to simulated time."""
         self.lag_s = 0.0
-        """What comes in is handled up to so much later."""
+        """The maximum delay before it handles an incoming message."""
         self.paused_until = 0.0
         self.is_up = True
         self.is_host_up = True
-        """Whether it refuses streams while its process is down."""
+        """If set, its host refuses connections while its process is down."""
         self.is_leaving = False
         self.wake_at = NEVER
-        """When the next wake-up is on the heap for, in true time."""
+        """The simulated time of its next scheduled wakeup."""
         self.bytes_sent = 0
         self.packets_sent = 0
         self.gossip = self._born(0.0)
 
     def said(self) -> GossipMember:
-        """Return what it says of itself in this life."""
+        """Return its member record for the current epoch."""
         return GossipMember(node_id=self.node_id, address=str(self.index), epoch=self.epoch)
 
     def restart(self, true_s: float) -> None:
-        """Begin another life, that knows nothing."""
+        """Restart with a new epoch and empty state."""
         self.epoch += 1
         self.is_up, self.is_host_up, self.is_leaving = True, True, False
         self.gossip = self._born(true_s)
 
     def local_s(self, true_s: float) -> float:
-        """Return what its clock says."""
+        """Convert simulated time to this node's clock."""
         return self.offset_s + true_s * self.drift
 
     def true_s(self, local_s: float) -> float:
-        """Return when its clock says so."""
+        """Convert this node's clock to simulated time."""
         return (local_s - self.offset_s) / self.drift
 
     def _born(self, true_s: float) -> Gossip:

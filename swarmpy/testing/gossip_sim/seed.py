@@ -1,4 +1,4 @@
-"""Runs one seed of gossip: trouble, healing, judgement."""
+"""Runs one seed of the gossip simulation: inject faults, heal, and check convergence."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from swarmpy.testing.seed import Outcome
 SIZES = (2, 3, 5, 8, 13, 21)
 TROUBLE_S = (10.0, 25.0, 100.0)
 CONVERGED_S = 5.0
-"""So long after healing all tables are one."""
+"""All tables must be equal this long after healing."""
 TRUE_S = 5.0
-"""So long after healing everybody shows what runs, and nothing else."""
+"""All nodes must show exactly the running tasks this long after healing."""
 
 
 def run_gossip_seed(seed: int) -> Outcome:
-    """Return what became of a seed."""
+    """Run one seed and return its outcome."""
     began_s = time.perf_counter()
     story = GossipStory()
     swarm = GossipSwarm(SIZES[seed % len(SIZES)], seed, acquainted=False)
@@ -45,9 +45,9 @@ def run_gossip_seed(seed: int) -> Outcome:
 
 
 def healed_after_s(outcome: Outcome) -> float:
-    """Return how long after healing all tables of a seed that held were one.
+    """Return how long the tables of a passing seed took to converge after healing.
 
-    At least SETTLED_S: before, nodes that restarted still find their tasks.
+    The result is at least SETTLED_S, because restarted nodes rediscover their tasks until then.
     """
     said = outcome.story[-1].partition("equal_s=")[2]
     return float(said.partition(" ")[0])

@@ -1,4 +1,4 @@
-"""What happened in a simulated gossip, as lines and as a hash."""
+"""The event trace of a gossip simulation, as lines and as a hash."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ LINES_KEPT = 2000
 
 
 class GossipStory:
-    """Two runs of one seed tell the same."""
+    """An event trace. Two runs of the same seed produce the same trace."""
 
     def __init__(self) -> None:
         self.events = 0
         self.faults: list[str] = []
-        """What must never happen and did."""
+        """Invariant violations."""
         self._hash = hashlib.sha256()
         self._lines: deque[str] = deque(maxlen=LINES_KEPT)
 
     @property
     def digest(self) -> str:
-        """Of everything told, in order."""
+        """A hash of all events, in order."""
         return self._hash.hexdigest()[:16]
 
     def lines(self) -> tuple[str, ...]:
@@ -28,7 +28,7 @@ class GossipStory:
         return tuple(self._lines)
 
     def tell(self, at_s: float, event: str, **fields: object) -> None:
-        """Add a line."""
+        """Record an event."""
         said = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
         line = f"{at_s:10.4f} {event} {said}"
         self.events += 1
@@ -36,6 +36,6 @@ class GossipStory:
         self._lines.append(line)
 
     def blame(self, at_s: float, what: str) -> None:
-        """Say that something happened which must never happen."""
+        """Record an invariant violation."""
         self.tell(at_s, "BROKEN", what=what)
         self.faults.append(what)

@@ -1,7 +1,7 @@
-"""Many machines, one heap of events: time jumps from one to the next.
+"""A discrete-event simulation of a swarm of gossip nodes.
 
-Messages travel as objects that nobody changes, since packing them a million times would take
-most of the time; their sizes are the real ones.
+Messages are passed as objects that are never modified, because serializing them would dominate the
+run time. Traffic is still counted with their real sizes.
 """
 
 from __future__ import annotations
@@ -21,15 +21,14 @@ from swarmpy.testing.gossip_sim.machine import NEVER, Machine
 from swarmpy.testing.gossip_sim.weather import Weather
 
 STREAM_BYTES = 29 + 40
-"""What seals a frame, and the headers of TCP and IP."""
+"""Per-frame overhead: encryption, and the TCP and IP headers."""
 HANDSHAKE_BYTES = 120
 
 Watcher: TypeAlias = Callable[[float, Machine, Event], None]
 
 
 class GossipSwarm:
-    """`size` machines that know each other from the start, unless `acquainted` is False: then
-    `acquaint` begins."""
+    """`size` nodes that all know each other. With `acquainted=False`, call `acquaint` to start."""
 
     def __init__(
         self,
@@ -53,20 +52,20 @@ class GossipSwarm:
             self.acquaint()
 
     def rng(self, purpose: str) -> random.Random:
-        """Return a source of chance of its own."""
+        """Return an independent random stream for this purpose."""
         return random.Random(f"{self.seed}/{purpose}")
 
     def up(self) -> list[Machine]:
-        """Return the machines that are not down."""
+        """Return the nodes that are running."""
         return [machine for machine in self.machines if machine.is_up]
 
     def at(self, true_s: float, act: Callable[..., None], *args: Any) -> None:
-        """Do something then."""
+        """Schedule a call at a simulated time."""
         self._serial += 1
         heappush(self._heap, (true_s, self._serial, act, args))
 
     def run(self, until_s: float) -> None:
-        """Let time pass until then."""
+        """Advance simulated time to `until_s`."""
         heap = self._heap
         while heap and heap[0][0] <= until_s:
             self.now, _, act, args = heappop(heap)
@@ -75,7 +74,7 @@ class GossipSwarm:
         self.now = until_s
 
     def run_until(self, holds: Callable[[], bool], limit_s: float, step_s: float = 0.02) -> float:
-        """Let time pass until it holds; return when that was, or infinity."""
+        """Advance time until the condition holds. Return that time, or infinity after `limit_s`."""
         end_s = self.now + limit_s
         while self.now < end_s:
             if holds():
@@ -83,10 +82,10 @@ class GossipSwarm:
             self.run(min(end_s, self.now + step_s))
         return self.now if holds() else NEVER
 
-    # --- machines
+    # --- nodes
 
     def acquaint(self) -> None:
-        """Let all know all, and begin."""
+        """Introduce all nodes to each other and start them."""
         everybody = [machine.said() for machine in self.machines]
         for machine in self.machines:
             machine.gossip.join(everybody, machine.local_s(self.now), ask=False)
@@ -95,7 +94,7 @@ class GossipSwarm:
             self.settle(machine)
 
     def settle(self, machine: Machine) -> None:
-        """Send what a machine wants sent, tell what happened, and plan when it wakes."""
+        """Send a node's outgoing messages, deliver its events and schedule its next wakeup."""
         gossip = machine.gossip
         outbox = gossip.outbox()
         for datagram in outbox.datagrams:
@@ -113,13 +112,13 @@ class GossipSwarm:
             self.at(wake_at, self._wake, machine, gossip, wake_at)
 
     def crash(self, machine: Machine, *, host: bool = True) -> None:
-        """End it as a power cut does; its process alone unless its `host` is lost too."""
+        """Crash a node's host, or only its process if `host` is False."""
         machine.is_up = False
         machine.is_host_up = not host
         machine.wake_at = NEVER
 
     def restart(self, machine: Machine, contacts: Iterable[Machine]) -> None:
-        """Begin another life, which asks these for what it missed."""
+        """Restart a node with a new epoch, and let it sync with these contacts."""
         machine.wake_at = NEVER
         machine.restart(self.now)
         known = [contact.said() for contact in contacts]
@@ -192,7 +191,7 @@ class GossipSwarm:
         self.settle(machine)
 
     def _refuse(self, machine: Machine, sender: Machine, frame: GossipFrame) -> None:
-        """Let the kernel of a machine whose process is gone say so."""
+        """Simulate a refused connection from a host whose process is down."""
         delay_s = self.weather.stream_s(machine.index, sender.index, opens=False)
         if delay_s is not None:
             self.at(self.now + delay_s, self._take_refusal, sender, sender.gossip, frame)

@@ -1,4 +1,4 @@
-"""What runs on the simulated nodes: endpoints that come, change and go, as each node decides."""
+"""The simulated workload: each node adds, changes and removes endpoints at random."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ NETWORKS = ("network-frontend", "network-database")
 HEALTHS = (GOSSIP_HEALTH_STARTING, GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_UNHEALTHY)
 TASKS_MOST = 12
 RESTORED_S = 2.0
-"""A node that restarts has found its tasks again within so long."""
+"""A restarted node rediscovers its tasks within this time."""
 
 
 def endpoint(number: int, address: str = "10.0.0.2") -> GossipEndpoint:
-    """Return an endpoint as large as they usually are."""
+    """Return an endpoint of typical size."""
     return GossipEndpoint(
         network_id=NETWORKS[number % len(NETWORKS)],
         task_id=f"task{number:012d}",
@@ -39,7 +39,7 @@ def endpoint(number: int, address: str = "10.0.0.2") -> GossipEndpoint:
 
 
 class Tasks:
-    """Knows the truth: which endpoints each node has put."""
+    """Drives the workload and tracks the ground truth: the endpoints that each node published."""
 
     def __init__(self, swarm: GossipSwarm) -> None:
         self._swarm = swarm
@@ -67,7 +67,9 @@ class Tasks:
             self._swarm.settle(machine)
 
     def restore(self, machine: Machine) -> None:
-        """A node has restarted: some of its tasks are gone, the others it finds one by one."""
+        """Simulate a restart: some tasks are lost, and the node rediscovers the others
+        one by one.
+        """
         mine = self.truth[machine.index]
         for key in sorted(mine):
             if self._rng.random() < 0.3:
@@ -78,7 +80,7 @@ class Tasks:
         self._swarm.at(self._swarm.now + RESTORED_S, self._settle, machine, machine.epoch)
 
     def all_of(self, machines: list[Machine]) -> dict[Key, GossipEndpoint]:
-        """Return what should be known of these."""
+        """Return the ground truth for these nodes."""
         return {key: put for m in machines for key, put in self.truth[m.index].items()}
 
     def _find(self, machine: Machine, epoch: int, key: Key) -> None:
@@ -97,5 +99,5 @@ class Tasks:
 
 
 def pick(rng: random.Random, machines: list[Machine]) -> Machine | None:
-    """Return one by chance; None when there is none."""
+    """Return a random node, or None if there is none."""
     return rng.choice(machines) if machines else None

@@ -1,36 +1,36 @@
-"""What the network does to what is sent: loss, delay, cuts one way and both, partitions."""
+"""The simulated network: packet loss, delay, one-way link failures and partitions."""
 
 from __future__ import annotations
 
 import random
 
 HANDSHAKE_TRIPS = 3
-"""One-way trips before a stream's first frame is there."""
+"""One-way trips until a stream's first frame arrives."""
 RESEND_S = 0.2
-"""A lost segment of a stream comes so much later; twice that when it is lost again."""
+"""The TCP retransmission delay, which doubles with each further loss."""
 
 
 class Weather:
-    """Same for all links, but for what is cut."""
+    """Network conditions. Loss and delay are the same on all links."""
 
     def __init__(self, rng: random.Random, *, loss: float = 0.0) -> None:
         self.loss = loss
         self.delay_s = (0.0003, 0.002)
         self.cuts: set[tuple[int, int]] = set()
-        """(from, to): nothing passes."""
+        """Directed links (from, to) that drop all traffic."""
         self.groups: dict[int, int] = {}
-        """Machines of different groups do not hear each other; who has none is in group 0."""
+        """Partitions: nodes in different groups cannot communicate. The default group is 0."""
         self._random = rng.random
 
     def passes(self, sender: int, receiver: int) -> bool:
-        """Whether there is a way at all."""
+        """Return whether the link from `sender` to `receiver` is up."""
         if self.cuts and (sender, receiver) in self.cuts:
             return False
         groups = self.groups
         return not groups or groups.get(sender, 0) == groups.get(receiver, 0)
 
     def datagram_s(self, sender: int, receiver: int) -> float | None:
-        """Return how long a datagram takes; None when it is lost."""
+        """Return a datagram's delay, or None if it is lost."""
         if self.loss and self._random() < self.loss:
             return None
         if (self.cuts or self.groups) and not self.passes(sender, receiver):
@@ -38,9 +38,9 @@ class Weather:
         return self._delay_s()
 
     def stream_s(self, sender: int, receiver: int, *, opens: bool) -> float | None:
-        """Return how long a frame takes; None when there is no connection.
+        """Return a frame's delay, or None if there is no connection.
 
-        Loss makes streams slow, not lossy.
+        Packet loss delays a stream but does not lose its frames.
         """
         if not self.passes(sender, receiver) or not self.passes(receiver, sender):
             return None

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.swim import member
+from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.events import MemberBack, MemberDead, MemberLeft
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_pb2 import (
@@ -213,7 +213,7 @@ def test_who_was_removed_is_not_heard_and_what_it_owned_is_gone_for_good() -> No
     assert not list(gossip.endpoints())
     gossip.outbox()
     hash_before = gossip.table_hash
-    ping = GossipPing(number=1, target=member.of_node("me"))
+    ping = GossipPing(number=1, target=fingerprint.of_node("me"))
     spoken = GossipPacket(
         sender_id="x",
         ping=ping,

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.gossip.swim import member
+from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.gossip import Gossip
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
@@ -188,7 +188,7 @@ def relayed() -> tuple[Gossip, int]:
     gossip.receive(GossipPacket(sender_id="a", ping_request=request), 0.0)
     [sent] = gossip.outbox().datagrams
     assert sent.address == "b"
-    assert sent.packet.ping.target == member.of_node("b")
+    assert sent.packet.ping.target == fingerprint.of_node("b")
     return gossip, sent.packet.ping.number
 
 
@@ -210,7 +210,7 @@ def test_a_helper_without_an_answer_says_so_in_time() -> None:
 def test_a_ping_for_who_had_our_address_before_is_not_answered() -> None:
     gossip = node("a")
     for target, answers in (("somebody", 0), ("me", 1)):
-        ping = GossipPing(number=1, target=member.of_node(target))
+        ping = GossipPing(number=1, target=fingerprint.of_node(target))
         gossip.receive(GossipPacket(sender_id="a", ping=ping), 0.0)
         frame = GossipFrame(sender=said("a"), ping=ping)
         assert len(list(gossip.receive_stream(frame, 0.0))) == answers
@@ -220,7 +220,7 @@ def test_a_ping_for_who_had_our_address_before_is_not_answered() -> None:
 def test_a_suspect_learns_of_it_with_the_next_packet() -> None:
     gossip = node("a", "b", "c")
     gossip.receive(packet(told(GOSSIP_STATE_SUSPECT, "a", source="b"), sender="b"), 0.0)
-    ping = GossipPing(number=1, target=member.of_node("me"))
+    ping = GossipPing(number=1, target=fingerprint.of_node("me"))
     gossip.receive(GossipPacket(sender_id="a", ping=ping), 0.0)
     [sent] = gossip.outbox().datagrams
     assert told(GOSSIP_STATE_SUSPECT, "a", source="me") in sent.packet.rumours
