@@ -17,7 +17,7 @@ SwarmPyError                    exit  gRPC status
 │   └── TokenRefused               1  UNAUTHENTICATED      unknown, expired or used up
 ├── Unavailable                    1  UNAVAILABLE          temporary; a retry may succeed
 │   ├── NoLeader                   1  UNAVAILABLE
-│   ├── NotLeader                  1  UNAVAILABLE          `fields["leader"]` is the leader's address
+│   ├── NotLeader                  1  UNAVAILABLE          `fields["leader"]` has its address
 │   ├── OutcomeUnknown             1  UNAVAILABLE          the write may have been applied
 │   ├── DaemonUnreachable          1  UNAVAILABLE          the local daemon is not responding
 │   └── EngineUnavailable          1  UNAVAILABLE          the container engine is unreachable

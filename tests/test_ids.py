@@ -27,7 +27,7 @@ def test_a_seed_gives_the_same_ids_again_and_another_seed_others() -> None:
     assert not set(ids(1, 100)) & set(ids(2, 100))
 
 
-def test_every_character_comes_in_every_place() -> None:
+def test_every_character_occurs_in_every_position() -> None:
     made = ids(3, 5000)
     for place in range(LENGTH):
         counts = Counter(one[place] for one in made)

@@ -11,7 +11,7 @@ async def fail(at: asyncio.Event) -> None:
 
 
 async def patient(at: asyncio.Event, turns: list[str]) -> None:
-    """Answer a failure with another attempt, as sessions and watches do."""
+    """Retry after a failure, as sessions and watches do."""
     for turn in ("first", "second"):
         turns.append(turn)
         try:
@@ -21,7 +21,7 @@ async def patient(at: asyncio.Event, turns: list[str]) -> None:
             pass
 
 
-async def test_a_failure_is_told_to_whoever_is_not_cancelled() -> None:
+async def test_a_failure_is_raised_without_a_cancellation() -> None:
     at, turns = asyncio.Event(), list[str]()
     at.set()
     await patient(at, turns)
@@ -29,7 +29,7 @@ async def test_a_failure_is_told_to_whoever_is_not_cancelled() -> None:
 
 
 @pytest.mark.parametrize("is_failure_first", [True, False])
-async def test_a_cancellation_is_heard_though_a_task_fails_in_the_same_turn(
+async def test_a_cancellation_wins_over_a_simultaneous_failure(
     is_failure_first: bool,
 ) -> None:
     at, turns = asyncio.Event(), list[str]()
@@ -43,7 +43,7 @@ async def test_a_cancellation_is_heard_though_a_task_fails_in_the_same_turn(
     assert turns == ["first"]
 
 
-async def test_a_timeout_is_told_though_a_task_fails_in_the_same_turn() -> None:
+async def test_a_timeout_wins_over_a_simultaneous_failure() -> None:
     async def fails_on_cancellation() -> None:
         try:
             await asyncio.sleep(60)

@@ -34,7 +34,7 @@ class DataKeys:
         if key_id not in self.keys:
             raise StorageCorrupt(
                 f"the data is encrypted with data key {key_id}, which this manager does not have",
-                remedy="restore the key file that belongs to this directory, or join the swarm again",
+                remedy="restore the key file of this directory, or join the swarm again",
             )
         return self.keys[key_id]
 

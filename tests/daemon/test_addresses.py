@@ -1,4 +1,4 @@
-"""A lost address is told apart from NAT, and a change keeps dependent settings consistent."""
+"""A lost address is distinguished from NAT, and a change keeps dependent settings consistent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three managers whose consensus runs beside their home loop, in one process."""
+"""Three managers in one process, each with Raft on its own thread."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SETTINGS = RaftSettings(snapshot_entries=50, snapshot_keep=10)
 
 
 class Manager:
-    """A store at home, and its place in the quorum beside it."""
+    """A store on the main loop, and its Raft node on a separate thread."""
 
     def __init__(self, name: str, directory: Path) -> None:
         clock, rng = SystemClock(), random.Random(name)
@@ -103,7 +103,7 @@ async def leader_of(managers: list[Manager]) -> Manager:
             await asyncio.sleep(0.02)
 
 
-async def test_what_was_written_is_there_at_home_when_the_write_returns(
+async def test_a_write_is_applied_on_the_main_loop_before_it_returns(
     managers: list[Manager],
 ) -> None:
     leader = await leader_of(managers)
@@ -130,7 +130,7 @@ async def test_a_read_barrier_shows_every_acknowledged_write(managers: list[Mana
         await follower.consensus.read_barrier()
 
 
-async def test_a_home_loop_that_stalls_costs_no_election(managers: list[Manager]) -> None:
+async def test_a_stalled_main_loop_causes_no_election(managers: list[Manager]) -> None:
     assert SETTINGS.election_min_s < STALL_S
     leader = await leader_of(managers)
     await leader.write("before")
@@ -144,13 +144,15 @@ async def test_a_home_loop_that_stalls_costs_no_election(managers: list[Manager]
 
 
 def think_for(duration_s: float) -> None:
-    """Hold up the loop, and the interpreter's lock as often as it is given."""
+    """Block the event loop with CPU-bound work that competes for the GIL."""
     end = time.monotonic() + duration_s
     while time.monotonic() < end:
         sum(range(1000))
 
 
-async def test_the_lead_is_told_after_what_came_before_it(managers: list[Manager]) -> None:
+async def test_leadership_is_published_after_earlier_entries_are_applied(
+    managers: list[Manager],
+) -> None:
     leader = await leader_of(managers)
     for number in range(20):
         await leader.write(f"c{number}")

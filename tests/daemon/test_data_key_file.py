@@ -37,20 +37,20 @@ def cluster(version: int, unlock_key: bytes = b"") -> Cluster:
 
 
 def again(tmp_path: Path, key: bytes) -> RaftKeys:
-    """Open the log's ring from the disk, as a manager that starts does."""
+    """Open the Raft key ring from disk, as a starting manager does."""
     ring = files(tmp_path).raft_ring()
     assert ring is not None
     return files(tmp_path).open_raft(NODE_KEY, ring, key)
 
 
-def test_the_node_s_own_ring_is_there_from_the_beginning(tmp_path: Path) -> None:
+def test_create_writes_the_node_key_ring(tmp_path: Path) -> None:
     source = PassphraseSource(b"")
     keys = files(tmp_path).create(source, MadeKey(NODE_KEY, b"salt"))
     assert files(tmp_path).node_ring().open(NODE_KEY) == keys
     assert files(tmp_path).source() == PassphraseSource(b"salt")
 
 
-def test_a_missing_ring_is_named(tmp_path: Path) -> None:
+def test_a_missing_key_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(StorageCorrupt, match=r"node-keys\.pb is missing"):
         files(tmp_path).node_ring()
     assert files(tmp_path).raft_ring() is None
@@ -71,7 +71,7 @@ def test_autolock_moves_the_keys_under_the_unlock_key_and_back(tmp_path: Path) -
     assert again(tmp_path, NODE_KEY).keys.newest_id == 4, "each change brought a new data key"
 
 
-def test_a_row_that_was_followed_already_changes_nothing(tmp_path: Path) -> None:
+def test_an_unchanged_unlock_key_causes_no_rewrap(tmp_path: Path) -> None:
     keys = files(tmp_path).create_raft(NODE_KEY)
     assert keys.follow(cluster(4, FIRST))
     before = (tmp_path / "raft-keys.pb").read_bytes()
@@ -81,9 +81,7 @@ def test_a_row_that_was_followed_already_changes_nothing(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("old", [cluster(1), cluster(2, FIRST)], ids=["autolock off", "old key"])
-def test_a_log_that_is_read_again_does_not_bring_back_old_keys(
-    tmp_path: Path, old: Cluster
-) -> None:
+def test_log_replay_does_not_restore_old_keys(tmp_path: Path, old: Cluster) -> None:
     keys = files(tmp_path).create_raft(NODE_KEY)
     keys.follow(cluster(3, SECOND))
     started = again(tmp_path, SECOND)
@@ -91,14 +89,14 @@ def test_a_log_that_is_read_again_does_not_bring_back_old_keys(
     assert again(tmp_path, SECOND).is_autolocked
 
 
-def test_the_operator_s_key_opens_and_others_are_told_apart(tmp_path: Path) -> None:
+def test_only_the_right_unlock_key_opens_the_ring(tmp_path: Path) -> None:
     keys = files(tmp_path).create_raft(NODE_KEY)
     keys.follow(cluster(3, FIRST))
     ring = files(tmp_path).raft_ring()
     assert ring is not None
     open_with = opener(files(tmp_path), NODE_KEY, ring)
     assert open_with(UNLOCK_KEY.shown(FIRST)).keys == keys.keys
-    with pytest.raises(PermissionDenied, match="does not open this manager"):
+    with pytest.raises(PermissionDenied, match="wrong unlock key for this manager"):
         open_with(UNLOCK_KEY.shown(SECOND))
     with pytest.raises(InvalidInput):
         open_with("hunter2")
@@ -114,12 +112,12 @@ def test_a_full_disk_leaves_the_keys_as_they_were(tmp_path: Path) -> None:
     duty = KeyDuty(Store(clock, IdSource(random.Random(1))), keys, sealing, clock)
     view = View()
     view.clusters.put("c1", cluster(3, FIRST))
-    assert not duty.look(view), "it will look again"
+    assert not duty.look(view), "the write must be retried"
     assert sealing.keys.newest_id == keys.keys.newest_id == 1
     assert again(tmp_path, NODE_KEY).keys == keys.keys
 
 
-def test_what_is_sealed_next_is_sealed_with_the_new_key(tmp_path: Path) -> None:
+def test_new_data_is_encrypted_with_the_new_key(tmp_path: Path) -> None:
     keys = files(tmp_path).create_raft(NODE_KEY)
     sealing = Sealing("c1", keys.keys, random.Random(1))
     clock = SystemClock()

@@ -1,4 +1,4 @@
-"""Which data plane a node takes, and what it leaves behind."""
+"""Data plane selection, and the cleanup of kernel rules."""
 
 from __future__ import annotations
 
@@ -38,13 +38,15 @@ def settings(tmp_path: Path, **more: str) -> Settings:
 @pytest.mark.parametrize(
     ("more", "why"),
     [
-        ({"data_plane": "mesh"}, "asked for"),
-        ({"published_address": "192.0.2.7"}, "ports are published on 192.0.2.7 alone"),
-        ({"advertise_address": "127.0.0.11"}, "127.0.0.11 is for this machine alone"),
+        ({"data_plane": "mesh"}, "set by --data-plane"),
+        ({"published_address": "192.0.2.7"}, "ports are published only on 192.0.2.7"),
+        ({"advertise_address": "127.0.0.11"}, "127.0.0.11 is a loopback address"),
     ],
-    ids=["asked for", "one address", "loopback"],
+    ids=["requested", "one address", "loopback"],
 )
-def test_these_nodes_take_the_mesh_router(tmp_path: Path, more: dict[str, str], why: str) -> None:
+def test_settings_that_select_the_mesh_router(
+    tmp_path: Path, more: dict[str, str], why: str
+) -> None:
     choice = choose(settings(tmp_path, **more))
     assert (choice.name, choice.why) == ("mesh", why)
 
@@ -59,26 +61,26 @@ def unable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked_for", "name", "why"),
+    ("requested", "name", "why"),
     [
-        ("auto", "ipvs", "no kernel rules: no module"),
-        ("ipvs", "ipvs", "asked for"),
+        ("auto", "ipvs", "nftables is unavailable: no module"),
+        ("ipvs", "ipvs", "set by --data-plane"),
         ("nftables", "", "cannot use nftables: no module"),
     ],
 )
 def test_a_kernel_without_nftables_balances_by_ipvs(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked_for: str, name: str, why: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, requested: str, name: str, why: str
 ) -> None:
     monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable, "ipvs": lambda: None})
     if name:
-        assert choose(settings(tmp_path, data_plane=asked_for)) == Choice(name, why)
+        assert choose(settings(tmp_path, data_plane=requested)) == Choice(name, why)
         return
     with pytest.raises(WrongState, match=why):
-        choose(settings(tmp_path, data_plane=asked_for))
+        choose(settings(tmp_path, data_plane=requested))
 
 
-def test_a_daemon_that_may_not_change_the_network_takes_the_mesh_router(tmp_path: Path) -> None:
-    require_namespaces()  # without the right, there is nothing to take away
+def test_a_daemon_without_cap_net_admin_selects_the_mesh_router(tmp_path: Path) -> None:
+    require_namespaces()  # the test needs the capability in order to drop it
     script = (
         "from pathlib import Path; from swarmpy.daemon.roles.data_plane import choose\n"
         "from swarmpy.daemon.settings import Settings\n"
@@ -92,7 +94,7 @@ def test_a_daemon_that_may_not_change_the_network_takes_the_mesh_router(tmp_path
     assert "needs root, or the capability CAP_NET_ADMIN" in done.stdout
 
 
-def test_no_node_is_made_that_could_not_have_what_was_asked_for(
+def test_a_node_is_not_created_if_its_data_plane_is_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(data_plane, "SUPPORT_CHECKS", {"nftables": unable})
@@ -101,7 +103,7 @@ def test_no_node_is_made_that_could_not_have_what_was_asked_for(
         check_place(settings(tmp_path / "new", **here), LocalDisk())
 
 
-async def test_one_node_of_a_machine_has_the_kernels_tables(tmp_path: Path) -> None:
+async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> None:
     require_namespaces()
     machine = Machine("claim")
     disk, clock, rng = LocalDisk(), SystemClock(), random.Random(1)
@@ -115,7 +117,7 @@ async def test_one_node_of_a_machine_has_the_kernels_tables(tmp_path: Path) -> N
             assert choice.name == written_by(first.state_dir) == "nftables"
             other, choice = await asyncio.to_thread(open_data_plane, second, disk, clock, rng)
             assert isinstance(other, MeshRouter)
-            assert "another node on this machine" in choice.why
+            assert "another node on this host" in choice.why
             with pytest.raises(WrongState, match="another node"):
                 claim_kernel()
             await plane.start()

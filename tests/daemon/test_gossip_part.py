@@ -1,4 +1,4 @@
-"""What a node remembers of gossip, and what it learns from it of managers."""
+"""The stored gossip configuration, manager discovery through gossip, and the leave marker."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def known(directory: Path, node_id: str = "n1") -> KnownGossip:
     return KnownGossip(LocalDisk(), directory, seal(node_id, random.Random(1)))
 
 
-def test_keys_and_addresses_are_there_after_a_restart_and_sealed_on_the_disk(
+def test_keys_and_addresses_survive_a_restart_and_are_encrypted_on_disk(
     tmp_path: Path,
 ) -> None:
     known(tmp_path).heard(ACCESS)
@@ -43,19 +43,19 @@ def test_keys_and_addresses_are_there_after_a_restart_and_sealed_on_the_disk(
 
 
 @pytest.mark.parametrize("damage", [b"", b"\xff" * 50], ids=["empty", "noise"])
-def test_a_damaged_file_is_as_good_as_none(tmp_path: Path, damage: bytes) -> None:
+def test_a_damaged_file_is_treated_as_empty(tmp_path: Path, damage: bytes) -> None:
     known(tmp_path).heard(ACCESS)
     (tmp_path / NAME).write_bytes(damage)
     assert known(tmp_path).access == GossipAccess()
 
 
-def test_a_disk_that_is_full_costs_nothing_but_the_memory(tmp_path: Path) -> None:
+def test_a_failed_write_keeps_the_value_in_memory(tmp_path: Path) -> None:
     one = known(tmp_path / "missing")
     one.heard(ACCESS)
     assert one.access == ACCESS
 
 
-def test_addresses_are_replaced_when_none_of_them_is_there_any_more(tmp_path: Path) -> None:
+def test_addresses_are_replaced_only_when_none_of_them_is_alive(tmp_path: Path) -> None:
     one = known(tmp_path)
     one.heard(ACCESS)
     one.met(["10.0.0.1:7947", "10.0.0.2:7947"])
@@ -85,7 +85,7 @@ def picture(*members: Neighbour) -> GossipPicture:
     return GossipPicture({one.member.node_id: one for one in members}, {}, 0, 0, 0, {})
 
 
-def test_a_node_that_lost_all_it_knew_finds_the_managers_that_gossip_sees(tmp_path: Path) -> None:
+def test_a_node_without_stored_managers_finds_them_through_gossip(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
     managers.met(
         picture(
@@ -98,7 +98,7 @@ def test_a_node_that_lost_all_it_knew_finds_the_managers_that_gossip_sees(tmp_pa
     assert managers.api_addresses() == ["m2:2378", "m1:2378"]
 
 
-def test_gossips_leader_comes_first_then_what_managers_said_then_the_rest(tmp_path: Path) -> None:
+def test_addresses_are_ordered_leader_then_stored_then_gossiped(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
     managers.heard(["m1:2378", "m2:2378"])
     managers.met(
@@ -112,7 +112,7 @@ def test_gossips_leader_comes_first_then_what_managers_said_then_the_rest(tmp_pa
     assert managers.api_addresses() == ["m1:2378", "m2:2378"]
 
 
-def test_a_leader_that_is_gone_is_no_hint(tmp_path: Path) -> None:
+def test_a_dead_leader_is_ignored(tmp_path: Path) -> None:
     managers = KnownManagers(LocalDisk(), tmp_path)
     managers.met(
         picture(
@@ -123,12 +123,13 @@ def test_a_leader_that_is_gone_is_no_hint(tmp_path: Path) -> None:
     assert managers.api_addresses() == ["m1:2378"]
 
 
-def test_a_farewell_is_wanted_until_a_daemon_starts_again(tmp_path: Path) -> None:
-    def is_wanted() -> bool:
-        return Farewell(LocalDisk(), tmp_path).is_wanted
+def test_the_leave_marker_is_set_until_it_is_cleared(tmp_path: Path) -> None:
+    def marker() -> Farewell:
+        return Farewell(LocalDisk(), tmp_path)
 
-    seen = [is_wanted()]
-    for act in ("want", "forget", "forget"):
-        getattr(Farewell(LocalDisk(), tmp_path), act)()
-        seen.append(is_wanted())
-    assert seen == [False, True, False, False]
+    assert not marker().is_wanted
+    marker().want()
+    assert marker().is_wanted
+    for _ in range(2):
+        marker().forget()
+        assert not marker().is_wanted

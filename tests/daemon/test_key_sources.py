@@ -29,7 +29,7 @@ def put_credential(directory: Path, data: bytes, monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize(
-    ("wish", "name"),
+    ("option", "name"),
     [
         ("auto", "file:{tmp}/keys/n1"),
         ("file", "file:{tmp}/keys/n1"),
@@ -40,8 +40,8 @@ def put_credential(directory: Path, data: bytes, monkeypatch: pytest.MonkeyPatch
     ],
     ids=lambda text: text.replace("{tmp}", ""),
 )
-def test_a_wish_names_a_source_that_is_found_again(tmp_path: Path, wish: str, name: str) -> None:
-    source = chosen(KeyWish(wish.format(tmp=tmp_path)), "n1", tmp_path / "state")
+def test_a_selected_source_can_be_restored_by_name(tmp_path: Path, option: str, name: str) -> None:
+    source = chosen(KeyWish(option.format(tmp=tmp_path)), "n1", tmp_path / "state")
     assert source.name == name.format(tmp=tmp_path)
     assert named(source.name, "n1", b"").name == source.name
 
@@ -55,41 +55,41 @@ def test_auto_takes_the_credential_that_systemd_passed(
     assert source.make(RNG).key == source.find()
 
 
-def test_a_credential_that_is_no_key_is_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_short_credential_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     put_credential(tmp_path / "credentials", b"hunter2", monkeypatch)
     with pytest.raises(InvalidInput, match="7 bytes: expected 32"):
         chosen(KeyWish(), "n1", tmp_path / "state")
 
 
-def test_a_credential_that_is_not_passed_any_more_is_missed(tmp_path: Path) -> None:
-    with pytest.raises(WrongState, match="passed no credential"):
+def test_a_missing_credential_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(WrongState, match="did not pass the credential"):
         named("systemd", "n1", b"").find()
 
 
-@pytest.mark.parametrize("wish", ["magic", "", "keyring:x", "FILE", "passphrase:hunter2"])
-def test_a_wish_that_makes_no_sense_is_refused(tmp_path: Path, wish: str) -> None:
+@pytest.mark.parametrize("option", ["magic", "", "keyring:x", "FILE", "passphrase:hunter2"])
+def test_an_invalid_key_source_is_rejected(tmp_path: Path, option: str) -> None:
     with pytest.raises(InvalidInput, match="expected one of auto, systemd"):
-        chosen(KeyWish(wish), "n1", tmp_path / "state")
+        chosen(KeyWish(option), "n1", tmp_path / "state")
 
 
-def test_a_source_of_a_newer_version_says_so() -> None:
-    with pytest.raises(WrongState, match="does not know"):
+def test_an_unknown_stored_source_is_reported_as_unsupported() -> None:
+    with pytest.raises(WrongState, match="is not supported"):
         named("tpm", "n1", b"")
 
 
 @pytest.mark.parametrize("place", ["state/key", "state/deep/er/key", "link/key"])
-def test_a_key_beside_its_data_is_refused_unless_that_is_wanted(tmp_path: Path, place: str) -> None:
+def test_a_key_inside_the_state_directory_needs_explicit_permission(
+    tmp_path: Path, place: str
+) -> None:
     (tmp_path / "state").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "state")
-    wish = f"file:{tmp_path / place}"
-    with pytest.raises(InvalidInput, match="beside the files"):
-        chosen(KeyWish(wish), "n1", tmp_path / "state")
-    assert chosen(KeyWish(wish, beside_data=True), "n1", tmp_path / "state").name == wish
+    option = f"file:{tmp_path / place}"
+    with pytest.raises(InvalidInput, match="same directory as the data"):
+        chosen(KeyWish(option), "n1", tmp_path / "state")
+    assert chosen(KeyWish(option, beside_data=True), "n1", tmp_path / "state").name == option
 
 
-def test_a_file_keeps_the_key_for_its_owner_alone(tmp_path: Path) -> None:
+def test_a_key_file_is_accessible_only_to_its_owner(tmp_path: Path) -> None:
     source = FileSource(tmp_path / "deep" / "key")
     made = source.make(RNG)
     assert source.find() == made.key
@@ -100,21 +100,21 @@ def test_a_file_keeps_the_key_for_its_owner_alone(tmp_path: Path) -> None:
         source.make(RNG)
     source.forget()
     source.forget()
-    with pytest.raises(WrongState, match="cannot be read"):
+    with pytest.raises(WrongState, match="cannot read the node key file"):
         source.find()
 
 
 @pytest.mark.parametrize(
     ("change", "error", "why"),
     [
-        (lambda path: path.chmod(0o640), PermissionDenied, "read by others"),
-        (lambda path: path.write_text(""), InvalidInput, "no node key"),
-        (lambda path: path.write_bytes(b"\xff\xfe"), InvalidInput, "no node key"),
-        (lambda path: path.write_text(path.read_text()[:-3]), InvalidInput, "not complete"),
+        (lambda path: path.chmod(0o640), PermissionDenied, "accessible to other users"),
+        (lambda path: path.write_text(""), InvalidInput, "invalid node key"),
+        (lambda path: path.write_bytes(b"\xff\xfe"), InvalidInput, "invalid node key"),
+        (lambda path: path.write_text(path.read_text()[:-3]), InvalidInput, "incomplete"),
     ],
     ids=["mode", "empty", "binary", "cut"],
 )
-def test_a_key_file_that_cannot_be_used_is_named(
+def test_an_unusable_key_file_is_reported(
     tmp_path: Path, change: object, error: type[SwarmPyError], why: str
 ) -> None:
     source = FileSource(tmp_path / "key")
@@ -130,7 +130,7 @@ def test_a_passphrase_gives_the_same_key_each_time(
 ) -> None:
     made = PassphraseSource(b"", "open sesame").make(RNG)
     again = PassphraseSource(made.salt)
-    assert again.find() is None, "somebody has to type it"
+    assert again.find() is None, "the operator has to enter it"
     assert again.typed("open sesame\n") == made.key
     assert again.typed("close sesame") != made.key
     file = tmp_path / "passphrase"
@@ -138,24 +138,24 @@ def test_a_passphrase_gives_the_same_key_each_time(
     monkeypatch.setenv("SWARMPY_PASSPHRASE", str(file))
     assert again.find() == made.key
     file.unlink()
-    with pytest.raises(InvalidInput, match="cannot be read"):
+    with pytest.raises(InvalidInput, match="cannot read"):
         again.find()
 
 
-def test_no_passphrase_makes_no_key() -> None:
+def test_creating_a_key_requires_a_passphrase() -> None:
     with pytest.raises(InvalidInput, match="no passphrase"):
         PassphraseSource(b"").make(RNG)
 
 
 def has_keyring() -> bool:
     try:
-        return kernel_keyring.find("swarmpy:nobody") is None
+        return kernel_keyring.find("swarmpy:missing") is None
     except WrongState:
         return False
 
 
-@pytest.mark.skipif(not has_keyring(), reason="this kernel, or its jail, has no keyring")
-def test_the_keyring_keeps_a_key_until_it_is_told_to_forget() -> None:
+@pytest.mark.skipif(not has_keyring(), reason="the kernel keyring is not available")
+def test_the_keyring_keeps_a_key_until_it_is_deleted() -> None:
     source = KeyringSource(IdSource(random.Random(os.getpid())).new_id())
     made = source.make(RNG)
     try:
@@ -163,6 +163,6 @@ def test_the_keyring_keeps_a_key_until_it_is_told_to_forget() -> None:
         source.forget()
         assert source.find() is None
         source.keep(source.typed(made.to_keep))
-        assert source.find() == made.key, "what the operator wrote down brings it back"
+        assert source.find() == made.key, "the saved text restores the key"
     finally:
         source.forget()

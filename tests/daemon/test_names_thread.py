@@ -1,4 +1,4 @@
-"""The name server answers while the loop that decides thinks."""
+"""The DNS server responds while the main loop is blocked."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def make(tmp_path: Path, port: int) -> NamesThread:
     )
 
 
-async def test_a_thinking_loop_delays_no_answer(tmp_path: Path) -> None:
+async def test_a_blocked_main_loop_does_not_delay_responses(tmp_path: Path) -> None:
     port = free_port()
     names, answers = make(tmp_path, port), []
 
@@ -46,22 +46,22 @@ async def test_a_thinking_loop_delays_no_answer(tmp_path: Path) -> None:
         asking.start()
         until = time.monotonic() + 5
         while not answers and time.monotonic() < until:
-            time.sleep(0.01)  # this is the loop, which does nothing else
+            time.sleep(0.01)  # block the main loop
         asking.join()
         assert len(dns.message.from_wire(answers[0]).answer) == 1
         await names.keep(())
         running.cancel()
 
 
-async def test_what_is_asked_of_a_server_that_does_not_run_is_refused_in_words(
+async def test_serve_returns_an_error_while_the_server_is_not_running(
     tmp_path: Path,
 ) -> None:
     names = make(tmp_path, free_port())
-    assert await names.serve(NETWORK, GATEWAY) == "the name server does not run"
+    assert await names.serve(NETWORK, GATEWAY) == "the DNS server is not running"
     await names.keep(())
 
 
-async def test_it_ends_while_it_is_asked(tmp_path: Path) -> None:
+async def test_shutdown_during_a_call_does_not_hang(tmp_path: Path) -> None:
     for _ in range(20):
         names = make(tmp_path, free_port())
         async with TaskGroup() as group:

@@ -26,7 +26,7 @@ def test_settings_come_back_as_they_were_saved(settings: Settings) -> None:
     assert is_member(settings.state_dir)
 
 
-def test_settings_of_a_newer_version_are_read_without_what_is_new(settings: Settings) -> None:
+def test_unknown_settings_from_a_newer_version_are_ignored(settings: Settings) -> None:
     disk = LocalDisk()
     save(settings, disk)
     path = settings.state_dir / "node.json"
@@ -35,14 +35,14 @@ def test_settings_of_a_newer_version_are_read_without_what_is_new(settings: Sett
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", "{}", '{"state_dir": 1}'])
-def test_a_damaged_file_is_named(settings: Settings, text: str) -> None:
+def test_a_damaged_file_is_reported(settings: Settings, text: str) -> None:
     (settings.state_dir / "node.json").write_text(text)
     with pytest.raises(StorageCorrupt, match=r"node\.json"):
         load(settings.state_dir, LocalDisk())
 
 
-def test_where_no_node_lives_the_way_to_make_one_is_told(tmp_path: Path) -> None:
-    with pytest.raises(WrongState, match="no node lives in"):
+def test_loading_from_an_empty_directory_fails(tmp_path: Path) -> None:
+    with pytest.raises(WrongState, match="no node found in"):
         load(tmp_path, LocalDisk())
 
 
@@ -60,7 +60,7 @@ def test_where_no_node_lives_the_way_to_make_one_is_told(tmp_path: Path) -> None
         ({"runtime": "lxc"}, "expected one of auto, docker, process"),
     ],
 )
-def test_a_wrong_setting_is_named(
+def test_an_invalid_setting_is_reported(
     settings: Settings, change: dict[str, str | int | Path], message: str
 ) -> None:
     with pytest.raises(InvalidInput, match=message):
@@ -82,5 +82,5 @@ def test_managers_are_remembered_and_members_kept(tmp_path: Path) -> None:
 def test_generic_resources_are_names_and_counts(
     settings: Settings, resources: dict[str, int]
 ) -> None:
-    with pytest.raises(InvalidInput, match="expected a name and 1 to 1000000"):
+    with pytest.raises(InvalidInput, match="expected a name and a count from 1 to 1000000"):
         replace(settings, generic_resources=resources).checked()

@@ -1,4 +1,4 @@
-"""Work beside the home loop: in order, ended with its caller, and not held up by it."""
+"""LoopThread: ordering, cancellation, and independence from the main loop."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def side() -> AsyncIterator[SideLoop]:
         yield loop
 
 
-async def test_work_runs_on_another_thread_and_its_answer_comes_home(side: SideLoop) -> None:
+async def test_work_runs_on_the_thread_and_returns_its_result(side: SideLoop) -> None:
     async def work() -> str:
         await asyncio.sleep(0)
         return threading.current_thread().name
@@ -28,7 +28,7 @@ async def test_work_runs_on_another_thread_and_its_answer_comes_home(side: SideL
     assert await side.run(work()) == "beside"
 
 
-async def test_what_work_raises_is_raised_at_home(side: SideLoop) -> None:
+async def test_exceptions_propagate_to_the_caller(side: SideLoop) -> None:
     async def work() -> None:
         raise ValueError("no")
 
@@ -36,7 +36,7 @@ async def test_what_work_raises_is_raised_at_home(side: SideLoop) -> None:
         await side.run(work())
 
 
-async def test_everything_posted_before_work_ended_has_run_when_it_is_awaited(
+async def test_posted_callbacks_run_before_the_result_is_returned(
     side: SideLoop,
 ) -> None:
     ran: list[int] = []
@@ -50,7 +50,7 @@ async def test_everything_posted_before_work_ended_has_run_when_it_is_awaited(
     assert ran == list(range(count))
 
 
-async def test_many_posts_let_the_home_loop_breathe(side: SideLoop) -> None:
+async def test_many_posts_do_not_starve_the_main_loop(side: SideLoop) -> None:
     turns: list[int] = []
     ran: list[int] = []
 
@@ -88,7 +88,7 @@ async def test_a_cancelled_caller_waits_until_the_work_has_ended(side: SideLoop)
     assert steps == ["tidied up"]
 
 
-async def test_work_beside_may_ask_for_something_at_home(side: SideLoop) -> None:
+async def test_the_thread_can_run_work_on_the_main_loop(side: SideLoop) -> None:
     async def at_home() -> str:
         return threading.current_thread().name
 
@@ -98,7 +98,7 @@ async def test_work_beside_may_ask_for_something_at_home(side: SideLoop) -> None
     assert await side.run(work()) == threading.current_thread().name
 
 
-async def test_a_stall_at_home_holds_up_nobody_beside(side: SideLoop) -> None:
+async def test_a_stalled_main_loop_does_not_delay_the_thread(side: SideLoop) -> None:
     gaps: list[float] = []
 
     async def work() -> None:
@@ -116,7 +116,7 @@ async def test_a_stall_at_home_holds_up_nobody_beside(side: SideLoop) -> None:
     assert max(gaps) < 0.2
 
 
-async def test_a_post_that_fails_is_known_and_later_ones_still_run(
+async def test_a_failed_callback_is_reported_and_later_ones_still_run(
     side: SideLoop, caplog: pytest.LogCaptureFixture
 ) -> None:
     ran: list[str] = []
@@ -129,13 +129,13 @@ async def test_a_post_that_fails_is_known_and_later_ones_still_run(
         side.post(lambda: ran.append("after"))
 
     await side.run(work())
-    with pytest.raises(AssertionError, match="has failed at home"):
+    with pytest.raises(AssertionError, match="posted to the main loop failed"):
         await side.until_a_post_fails()
     assert ran == ["after"]
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_who_is_cancelled_while_the_thread_begins_leaves_no_thread() -> None:
+async def test_cancellation_during_startup_leaves_no_thread() -> None:
     async def live() -> None:
         async with SideLoop("short-lived").running():
             await asyncio.Event().wait()

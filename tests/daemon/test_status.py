@@ -58,7 +58,7 @@ async def test_a_refusal_is_reported_until_a_session_is_accepted():
         (Unavailable("connection refused"), "ManagerUnreachable"),
     ],
 )
-async def test_a_missing_leader_is_told_from_an_unreachable_one(error, reason):
+async def test_a_missing_leader_is_distinguished_from_an_unreachable_one(error, reason):
     session = SessionState()
     ended(session, error)
     assert await reasons(watched(session)[0]) == [reason]

@@ -16,13 +16,13 @@ def counting(path: Path, code: int) -> list[str]:
     return [sys.executable, "-c", text]
 
 
-def test_a_node_that_dies_is_started_again_until_it_ends_on_purpose(tmp_path: Path) -> None:
+def test_a_crashed_daemon_is_restarted_until_it_exits_cleanly(tmp_path: Path) -> None:
     starts = tmp_path / "starts"
     assert Supervisor(counting(starts, 1)).run() == 0
     assert len(starts.read_text().splitlines()) == 3
 
 
-def test_settings_that_will_not_get_better_are_not_tried_again(tmp_path: Path) -> None:
+def test_invalid_settings_cause_no_restart(tmp_path: Path) -> None:
     starts = tmp_path / "starts"
     assert Supervisor(counting(starts, 2)).run() == 2
     assert len(starts.read_text().splitlines()) == 1

@@ -1,4 +1,4 @@
-"""A gossip core that does what a test tells it and remembers what it was told."""
+"""A scriptable fake of the SWIM state machine that records its input."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NEVER = 1e12
 
 
 class FakeCore(Gossip):
-    """Answers pings; everything else is the test's."""
+    """Acks pings. The test controls all other behavior."""
 
     def __init__(self, node_id: str, address: str) -> None:
         self.said = GossipMember(node_id=node_id, address=address, epoch=1)

@@ -1,4 +1,4 @@
-"""Addresses of loopback that are free for datagrams and streams alike."""
+"""Finds loopback addresses that are free for both UDP and TCP."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ _HOSTS = itertools.count()
 
 
 def free_address() -> str:
-    """Return host:port; TCP and UDP of the port are free.
+    """Return a host:port that is free for both TCP and UDP.
 
-    The host is one that no outgoing connection of this machine takes its own port from, so it
-    stays free until it is used.
+    No outgoing connection takes an ephemeral port on this IP address, so it stays free until used.
     """
     number = next(_HOSTS)
     host = f"127.{64 + os.getpid() % 128}.{number // 200 % 200}.{1 + number % 200}"

@@ -8,7 +8,7 @@ from swarmpy.testing.faulty_disk import FaultyDisk
 
 
 class SetClock:
-    """A wall clock that an administrator sets."""
+    """A wall clock that the test can set."""
 
     def __init__(self) -> None:
         self.now_s = 1000.0
@@ -20,7 +20,7 @@ class SetClock:
         return 0.0
 
     async def sleep(self, seconds: float) -> None:
-        raise AssertionError("nobody waits here")
+        raise AssertionError("unexpected sleep")
 
 
 def make_disk() -> FaultyDisk:
@@ -30,7 +30,7 @@ def make_disk() -> FaultyDisk:
 PATH = Path("/n1/gossip-epoch")
 
 
-def test_each_life_is_later_than_all_before_whatever_the_clock_says() -> None:
+def test_epochs_increase_even_if_the_clock_goes_back() -> None:
     disk, clock = make_disk(), SetClock()
     disk.make_dir(PATH.parent)
     epochs = []
@@ -41,7 +41,7 @@ def test_each_life_is_later_than_all_before_whatever_the_clock_says() -> None:
 
 
 @pytest.mark.parametrize("damage", [b"", b"soon", b"9" * 40], ids=["empty", "words", "too long"])
-def test_a_damaged_file_leaves_the_clock(damage: bytes) -> None:
+def test_a_damaged_file_falls_back_to_the_clock(damage: bytes) -> None:
     disk = make_disk()
     disk.make_dir(PATH.parent)
     disk.replace(PATH, damage)

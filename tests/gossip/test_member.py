@@ -1,4 +1,4 @@
-"""The core's wishes on real sockets of loopback, with a core that does what the test says."""
+"""GossipNode on loopback sockets, with a fake state machine."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_a_datagram_reaches_the_other_core() -> None:
     assert core_b.packets == [packet]
 
 
-async def test_a_request_opens_a_stream_and_all_answers_come_back() -> None:
+async def test_a_stream_request_returns_all_responses() -> None:
     (a, core_a), (b, core_b) = made("a"), made("b")
     answers = [
         GossipFrame(set=GossipSet(endpoints=[GossipEndpoint(task_id=f"t{number}")]))
@@ -86,7 +86,7 @@ async def test_a_request_opens_a_stream_and_all_answers_come_back() -> None:
     assert core_b.frames == [request]
 
 
-async def test_the_core_hears_of_a_stream_that_is_refused_and_of_no_other_that_fails() -> None:
+async def test_only_refused_connections_are_reported_to_the_core() -> None:
     member, core = made("n1")
     frame = GossipFrame(ping=GossipPing(number=7))
     async with running(member):
@@ -97,7 +97,7 @@ async def test_the_core_hears_of_a_stream_that_is_refused_and_of_no_other_that_f
     assert core.refusals == [frame]
 
 
-async def test_the_core_is_ticked_when_it_wants_and_sooner_when_it_changes_its_mind() -> None:
+async def test_the_timer_is_rescheduled_when_wake_at_moves_earlier() -> None:
     a, core = made("a")
     core.wakes_at = a.now() + 60.0
     async with running(a):
@@ -107,7 +107,7 @@ async def test_the_core_is_ticked_when_it_wants_and_sooner_when_it_changes_its_m
     assert core.ticks[0] >= 0.05
 
 
-async def test_a_core_that_always_wants_to_wake_does_not_hold_up_the_loop() -> None:
+async def test_a_wake_at_in_the_past_does_not_starve_the_event_loop() -> None:
     a, core = made("a")
     core.tick = core.ticks.append  # type: ignore[method-assign, assignment]
     core.wakes_at = 0.0
@@ -128,7 +128,7 @@ async def test_events_are_passed_on() -> None:
     assert heard == [(MemberDead("b", certain=True),)]
 
 
-async def test_what_is_sealed_and_no_packet_is_counted() -> None:
+async def test_an_authentic_but_unparsable_packet_is_counted() -> None:
     (a, _), (b, core_b) = made("a"), made("b")
     async with running(a, b):
         data = a.wire.seal(b"\xff\xff\xff")
@@ -149,7 +149,7 @@ async def test_without_keys_neither_packets_nor_streams_are_sent() -> None:
     assert core_b.frames == []
 
 
-async def test_a_probe_asks_both_ways_and_its_answers_are_not_the_cores() -> None:
+async def test_a_diagnostic_probe_uses_udp_and_tcp_and_bypasses_the_core() -> None:
     (a, core_a), (b, core_b) = made("a"), made("b")
     core_b.addresses["a"] = a.address
     async with running(a, b):
@@ -160,7 +160,7 @@ async def test_a_probe_asks_both_ways_and_its_answers_are_not_the_cores() -> Non
     assert core_a.frames == []
 
 
-async def test_a_probe_of_nobody_finds_nobody() -> None:
+async def test_a_probe_of_an_unreachable_member_returns_none() -> None:
     a, _ = made("a")
     async with running(a):
         nobody = GossipMember(node_id="x", address=free_address())

@@ -1,4 +1,4 @@
-"""The gossip process as its daemon meets it: small, obedient, mortal."""
+"""The real gossip process under its supervisor: imports, privileges, restarts and shutdown."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SOON_S = 20.0
 
 
 class Nodes:
-    """Some nodes' ends of gossip, all of one swarm."""
+    """Creates gossip supervisors for the nodes of one swarm."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -117,7 +117,7 @@ async def test_it_gossips_without_privileges(
     assert "was imported after" not in capfd.readouterr().err
 
 
-async def test_a_process_that_is_killed_is_replaced_and_told_everything(tmp_path: Path) -> None:
+async def test_a_killed_process_is_restarted_and_its_state_replayed(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path)
     a, b = nodes.node("a"), nodes.node("b")
     async with running(a):
@@ -141,7 +141,7 @@ async def test_a_process_that_is_killed_is_replaced_and_told_everything(tmp_path
             assert first not in children()
 
 
-async def test_the_last_picture_is_shown_until_the_new_process_knows_as_much(
+async def test_the_old_state_is_served_until_the_new_process_catches_up(
     tmp_path: Path,
 ) -> None:
     nodes = Nodes(tmp_path)
@@ -166,7 +166,7 @@ async def one_child() -> list[int]:
     return found
 
 
-async def test_no_packet_is_refused_while_keys_are_rotated_under_way(tmp_path: Path) -> None:
+async def test_no_packet_is_dropped_during_key_rotation(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path)
     a, b = nodes.node("a"), nodes.node("b")
     ring = RING
@@ -191,12 +191,12 @@ def is_told(task_id: str, seen: GossipPicture) -> bool:
     return [one.task_id for one in seen.endpoints.values()] == [task_id]
 
 
-async def test_nobody_can_be_probed_before_there_is_a_process(tmp_path: Path) -> None:
+async def test_probe_fails_before_the_process_starts(tmp_path: Path) -> None:
     with pytest.raises(Unavailable):
         await Nodes(tmp_path).node("a").probe("b")
 
 
-async def test_an_address_that_is_taken_is_told_and_tried_again(tmp_path: Path) -> None:
+async def test_an_address_in_use_is_reported_and_retried(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path)
     a = nodes.node("a")
     order = GossipStart(
@@ -215,17 +215,17 @@ async def test_an_address_that_is_taken_is_told_and_tried_again(tmp_path: Path) 
         await sees(a, lambda seen: "a" in seen.members)
 
 
-async def test_it_ends_when_its_daemon_does() -> None:
+async def test_the_process_exits_with_its_daemon() -> None:
     async with child():
         await one_child()
     assert children() == []
 
 
-async def test_whoever_is_cancelled_while_it_ends_leaves_no_process_behind() -> None:
+async def test_cancellation_during_shutdown_leaves_no_process() -> None:
     async def live() -> None:
         async with child():
             (pid,) = await one_child()
-            os.kill(pid, signal.SIGSTOP)  # it will not end by itself
+            os.kill(pid, signal.SIGSTOP)  # so that it cannot exit by itself
             living.set()
 
     living = asyncio.Event()
@@ -238,7 +238,9 @@ async def test_whoever_is_cancelled_while_it_ends_leaves_no_process_behind() -> 
     assert children() == []
 
 
-async def test_another_pace_starts_the_process_anew_and_loses_nothing(tmp_path: Path) -> None:
+async def test_changing_the_profile_restarts_the_process_and_keeps_its_state(
+    tmp_path: Path,
+) -> None:
     nodes = Nodes(tmp_path)
     a, b = nodes.node("a"), nodes.node("b")
     b.put_all([endpoint("t1")])

@@ -1,4 +1,4 @@
-"""What a process tells, and the picture that its daemon makes of it."""
+"""The reports of the gossip process, and the cache that the daemon builds from them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.gossip.fake_core import FakeCore
 
 
 class Pair:
-    """A core, its report, and what a daemon has seen of it."""
+    """A fake state machine, its reporter, and the daemon's cache."""
 
     def __init__(self) -> None:
         self.core = FakeCore("me", "127.0.0.1:1")
@@ -33,7 +33,7 @@ class Pair:
         self.dropped: dict[str, int] = {}
 
     def tell(self, now: float = 100.0) -> list[str | None]:
-        """Tell all there is; return of which kinds the pieces were."""
+        """Apply all pending reports to the cache and return their kinds."""
         kinds: list[str | None] = []
         for piece in self.report.pieces(now, self.dropped):
             assert self.seen.take(piece, now)
@@ -54,14 +54,14 @@ def endpoint(number: int) -> GossipEndpoint:
     return GossipEndpoint(network_id="net", task_id=f"t{number:04}")
 
 
-def test_the_first_report_is_of_the_node_itself() -> None:
+def test_the_first_report_describes_the_local_node() -> None:
     pair = Pair()
     assert pair.tell() == ["sighting", "pulse"]
     assert list(pair.picture().members) == ["me"]
     assert pair.picture().table_hash == 7
 
 
-def test_nothing_new_is_nothing_told() -> None:
+def test_nothing_is_reported_without_changes() -> None:
     pair = Pair()
     pair.tell()
     assert pair.tell() == []
@@ -70,7 +70,7 @@ def test_nothing_new_is_nothing_told() -> None:
     assert pair.picture().dropped == {"forged": 3}
 
 
-def test_a_member_is_told_as_it_is_when_told_and_grows_older_by_itself() -> None:
+def test_a_member_is_reported_in_its_latest_state_and_ages_in_the_cache() -> None:
     pair = Pair()
     pair.report.heard([MemberJoined(pair.know("n1", alive=True))])
     pair.report.heard([MemberDead("n1", certain=False)])
@@ -80,7 +80,7 @@ def test_a_member_is_told_as_it_is_when_told_and_grows_older_by_itself() -> None
     assert (told.state, told.age_s, told.certain) == (GOSSIP_STATE_DEAD, 5.0, False)
 
 
-def test_who_is_forgotten_is_gone_also_when_no_event_tells() -> None:
+def test_a_dropped_member_is_removed_even_without_an_event() -> None:
     pair = Pair()
     for node_id in ("n1", "n2"):
         pair.report.heard([MemberJoined(pair.know(node_id, alive=True))])
@@ -93,7 +93,7 @@ def test_who_is_forgotten_is_gone_also_when_no_event_tells() -> None:
     assert list(pair.picture().members) == ["me"]
 
 
-def test_of_an_endpoint_only_the_last_is_told() -> None:
+def test_endpoint_changes_are_coalesced() -> None:
     pair = Pair()
     key = ("net", "t0001")
     pair.report.heard([EndpointChanged(endpoint(1)), EndpointHidden(key)])
@@ -105,7 +105,7 @@ def test_of_an_endpoint_only_the_last_is_told() -> None:
     assert [one.task_id for one in pair.picture().endpoints.values()] == ["t0002"]
 
 
-def test_much_is_told_in_pieces_and_what_comes_meanwhile_with_it() -> None:
+def test_large_reports_are_batched_and_include_concurrent_changes() -> None:
     pair = Pair()
     pair.tell()
     count = 2 * ENTRIES_A_PIECE + 1
@@ -114,5 +114,5 @@ def test_much_is_told_in_pieces_and_what_comes_meanwhile_with_it() -> None:
     pair.seen.take(next(pieces), 100.0)
     pair.report.heard([EndpointChanged(endpoint(count))])
     rest = [pair.seen.take(piece, 100.0) for piece in pieces]
-    assert len(rest) == 3  # two pieces and the pulse
+    assert len(rest) == 3  # two batches and the pulse
     assert len(pair.picture().endpoints) == count + 1

@@ -1,4 +1,4 @@
-"""Conversations over real sockets, with and without TLS."""
+"""Stream exchanges over real sockets, with and without TLS."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -32,7 +32,7 @@ def part(number: int) -> GossipFrame:
 
 @dataclass(slots=True)
 class Ear:
-    """Answers a frame as the test says, and remembers all frames."""
+    """Records frames and responds as the test specifies."""
 
     answer: Callable[[GossipFrame], Iterator[GossipFrame]] = lambda _frame: iter(())
     frames: list[GossipFrame] = field(default_factory=list)
@@ -44,7 +44,7 @@ class Ear:
 
 @asynccontextmanager
 async def listening(streams: Streams) -> AsyncIterator[str]:
-    """Serve on a port of loopback for the length of a block."""
+    """Serve on a loopback port for the duration of the block."""
     door = Listener("127.0.0.1:0")
     port = door._socket.getsockname()[1]
     async with asyncio.TaskGroup() as group:
@@ -76,7 +76,7 @@ def make(request: pytest.FixtureRequest) -> Callable[[str, Ear], Streams]:
 Make = Callable[[str, Ear], Streams]
 
 
-async def test_a_question_is_answered_in_pieces_as_they_are_made(make: Make) -> None:
+async def test_responses_are_streamed_in_order(make: Make) -> None:
     made: list[int] = []
 
     def pieces(_frame: GossipFrame) -> Iterator[GossipFrame]:
@@ -92,7 +92,7 @@ async def test_a_question_is_answered_in_pieces_as_they_are_made(make: Make) -> 
     assert made == list(range(20))
 
 
-async def test_what_the_dialler_is_asked_it_answers_on_the_same_stream(make: Make) -> None:
+async def test_follow_up_requests_use_the_same_stream(make: Make) -> None:
     owners = GossipFrame(owners=GossipOwners(owner_ids=["n1"]))
     told = [part(number) for number in range(3 * QUESTIONS_OPEN)]
     there = Ear(lambda frame: iter([owners]) if frame.HasField("sums") else iter(()))
@@ -102,7 +102,7 @@ async def test_what_the_dialler_is_asked_it_answers_on_the_same_stream(make: Mak
     assert there.frames == [SUMS, *told]
 
 
-async def test_one_answer_may_be_asked_for_alone(make: Make) -> None:
+async def test_request_once_returns_the_response_directly(make: Make) -> None:
     here, there = Ear(), Ear(lambda _frame: iter([part(1)]))
     async with listening(make("n2", there)) as address:
         assert await make("n1", here).ask_once(address, SUMS) == part(1)
@@ -110,21 +110,21 @@ async def test_one_answer_may_be_asked_for_alone(make: Make) -> None:
 
 
 @pytest.mark.parametrize("address", ["localhost:80", "nonsense", ""])
-async def test_nobody_there_is_no_error(address: str) -> None:
+async def test_an_invalid_address_fails_without_raising(address: str) -> None:
     assert await Streams("c", None, Ear().receive).ask(address, SUMS) is Ending.BROKEN
 
 
-async def test_a_port_that_nobody_listens_at_refuses(make: Make) -> None:
+async def test_a_closed_port_is_reported_as_refused(make: Make) -> None:
     assert await make("n1", Ear()).ask(free_address(), SUMS) is Ending.REFUSED
 
 
-@pytest.mark.parametrize("has_papers", [True, False], ids=["tls", "plain"])
-async def test_who_stands_still_refuses_nothing(
-    has_papers: bool, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("has_tls", [True, False], ids=["tls", "plain"])
+async def test_a_paused_server_is_not_reported_as_refused(
+    has_tls: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("swarmpy.gossip.streams.STREAM_S", 0.05)
-    papers = papers_of(SwarmIdentities(), "n1") if has_papers else None
-    still = Listener("127.0.0.1:0")  # bound, and nobody accepts
+    papers = papers_of(SwarmIdentities(), "n1") if has_tls else None
+    still = Listener("127.0.0.1:0")  # bound, but never accepts
     try:
         address = f"127.0.0.1:{still._socket.getsockname()[1]}"
         assert await Streams("c", papers, Ear().receive).ask(address, SUMS) is Ending.BROKEN
@@ -132,7 +132,7 @@ async def test_who_stands_still_refuses_nothing(
         still.close()
 
 
-async def test_other_swarms_and_those_without_certificate_are_not_heard() -> None:
+async def test_clients_of_other_swarms_or_without_a_certificate_are_rejected() -> None:
     ours, others = SwarmIdentities(), SwarmIdentities()
     there = Ear(lambda _frame: iter([part(1)]))
     server = Streams(
@@ -146,7 +146,7 @@ async def test_other_swarms_and_those_without_certificate_are_not_heard() -> Non
     assert there.frames == []
 
 
-async def test_no_node_speaks_for_another() -> None:
+async def test_a_node_cannot_impersonate_another() -> None:
     identities, there = SwarmIdentities(), Ear()
     cluster = identities.of("n2", NODE_ROLE_WORKER).cluster_id
     async with listening(Streams(cluster, papers_of(identities, "n2"), there.receive)) as address:
@@ -160,7 +160,7 @@ async def test_no_node_speaks_for_another() -> None:
     [b"\xff\xff\xff\xff", b"\x00\x00\x00\x05\xff\xff\xff\xff\xff", b"\x00\x00\x00\x05ab", b""],
     ids=["too long", "no message", "cut", "nothing"],
 )
-async def test_noise_ends_its_own_stream_and_no_other(noise: bytes) -> None:
+async def test_garbage_aborts_only_its_own_stream(noise: bytes) -> None:
     there = Ear(lambda _frame: iter([part(1)]))
     streams = Streams("c", None, there.receive)
     async with listening(streams) as address:
@@ -175,7 +175,7 @@ async def test_noise_ends_its_own_stream_and_no_other(noise: bytes) -> None:
     assert streams.broken == (1 if noise else 0)
 
 
-async def test_more_streams_than_the_most_are_refused_at_the_door(
+async def test_connections_above_the_limit_are_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(listener, "SERVED_MAX", 1)
@@ -192,7 +192,7 @@ async def test_more_streams_than_the_most_are_refused_at_the_door(
                 await asyncio.sleep(0)
 
 
-async def test_new_papers_are_shown_on_new_streams() -> None:
+async def test_new_credentials_apply_to_new_streams() -> None:
     ours, other = SwarmIdentities(), SwarmIdentities()
     cluster = ours.of("n2", NODE_ROLE_WORKER).cluster_id
     server = Streams(cluster, papers_of(other, "n2"), Ear().receive)

@@ -8,7 +8,7 @@ from swarmpy.gossip.udp import ENTRIES_A_TURN, PACKETS_A_TURN, UdpSocket, sockad
 
 
 async def heard(sender: UdpSocket, packets: int, entries: int) -> list[int]:
-    """Send packets that hold so many entries each; return how many were taken in each turn."""
+    """Send packets with `entries` entries each; return how many were read per loop iteration."""
     turns: list[int] = []
     receiver = UdpSocket("127.0.0.1:0")
     taken = 0
@@ -33,7 +33,7 @@ async def heard(sender: UdpSocket, packets: int, entries: int) -> list[int]:
 @pytest.mark.parametrize(
     ("entries", "most"), [(1, PACKETS_A_TURN), (50, ENTRIES_A_TURN // 50), (1000, 1)]
 )
-async def test_a_turn_of_the_loop_takes_in_only_so_much(entries: int, most: int) -> None:
+async def test_reads_per_loop_iteration_are_bounded(entries: int, most: int) -> None:
     sender = UdpSocket("127.0.0.1:0")
     turns = await heard(sender, 130, entries)
     sender.close()
@@ -44,25 +44,25 @@ async def test_a_turn_of_the_loop_takes_in_only_so_much(entries: int, most: int)
 @pytest.mark.parametrize(
     "address", ["localhost:1", "127.0.0.1:0", "nonsense", "", "[::1]", "::1:5"]
 )
-async def test_nothing_is_sent_to_what_is_no_ip_address_and_port(address: str) -> None:
+async def test_send_rejects_invalid_addresses(address: str) -> None:
     sender = UdpSocket("127.0.0.1:0")
     assert not sender.send(address, b"x")
     sender.close()
 
 
-async def test_what_the_system_refuses_is_as_good_as_lost() -> None:
+async def test_send_errors_count_as_packet_loss() -> None:
     sender = UdpSocket("127.0.0.1:0")
     assert not sender.send("127.0.0.1:9", bytes(70_000))
     assert not sender.send("[::1]:9", b"the other family")
     sender.close()
 
 
-async def test_a_taken_address_is_told_with_a_remedy() -> None:
+async def test_an_address_in_use_raises() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("127.0.0.1", 0))
         with pytest.raises(WrongState, match="cannot listen on"):
             UdpSocket(f"127.0.0.1:{other.getsockname()[1]}")
 
 
-def test_ipv6_is_an_address_too() -> None:
+def test_ipv6_addresses_are_parsed() -> None:
     assert sockaddr("[fe80::1]:7947") == ("fe80::1", 7947)

@@ -23,7 +23,7 @@ def told(orders: Iterable[GossipOrder]) -> list[tuple[list[str], list[str], bool
     ]
 
 
-def test_the_first_set_is_told_whole_and_then_only_what_changed() -> None:
+def test_the_first_set_is_sent_in_full_and_later_only_changes() -> None:
     wanted = Wanted()
     assert told(wanted.put_all([endpoint(1), endpoint(2)])) == [(["t1", "t2"], [], True)]
     assert told(wanted.put_all([endpoint(2), endpoint(1)])) == []
@@ -31,11 +31,11 @@ def test_the_first_set_is_told_whole_and_then_only_what_changed() -> None:
     assert told(wanted.put_all(changed)) == [(["t2", "t3"], ["t1"], True)]
 
 
-def test_an_empty_first_set_is_told_too_for_it_ends_what_an_earlier_life_said() -> None:
+def test_an_empty_first_set_is_sent_to_withdraw_old_endpoints() -> None:
     assert told(Wanted().put_all([])) == [([], [], True)]
 
 
-def test_versions_are_the_cores_and_no_change() -> None:
+def test_a_version_difference_is_not_a_change() -> None:
     wanted = Wanted()
     list(wanted.put_all([endpoint(1)]))
     same = endpoint(1)
@@ -43,7 +43,7 @@ def test_versions_are_the_cores_and_no_change() -> None:
     assert told(wanted.put_all([same])) == []
 
 
-def test_many_endpoints_go_in_pieces_and_the_last_says_so() -> None:
+def test_many_endpoints_are_batched_and_the_last_batch_is_marked() -> None:
     count = 2 * ENTRIES_A_PIECE + 1
     pieces = told(Wanted().put_all(endpoint(number) for number in range(count)))
     assert [(len(put), whole) for put, _, whole in pieces] == [
@@ -53,7 +53,7 @@ def test_many_endpoints_go_in_pieces_and_the_last_says_so() -> None:
     ]
 
 
-def test_a_new_process_is_told_all_of_it() -> None:
+def test_replay_sends_the_whole_state() -> None:
     wanted = Wanted()
     list(wanted.describe(GossipDescription(api_address="a:1", term=2)))
     list(wanted.forget("n9"))
@@ -70,11 +70,11 @@ def test_a_new_process_is_told_all_of_it() -> None:
     assert joined == ["10.0.0.9:7947", "10.0.0.8:7947"]
 
 
-def test_nothing_is_told_that_was_never_said() -> None:
+def test_replay_of_an_empty_state_sends_nothing() -> None:
     assert list(Wanted().everything([])) == []
 
 
-def test_what_is_kept_for_a_new_process_has_a_limit() -> None:
+def test_the_replayed_state_is_bounded() -> None:
     wanted = Wanted()
     for number in range(1000):
         list(wanted.forget(f"n{number}"))
@@ -86,13 +86,13 @@ def test_what_is_kept_for_a_new_process_has_a_limit() -> None:
     assert joined[0] == "10.0.3.249:7947"
 
 
-def test_known_addresses_are_not_asked_again() -> None:
+def test_known_addresses_are_not_joined_again() -> None:
     wanted = Wanted()
     assert len(list(wanted.join(["a:1", "b:1"]))) == 1
     assert list(wanted.join(["b:1"])) == []
     assert list(wanted.join([])) == []
 
 
-def test_who_is_forgotten_already_is_not_forgotten_again() -> None:
+def test_forget_is_idempotent() -> None:
     wanted = Wanted()
     assert [len(list(wanted.forget(name))) for name in ("a", "b", "a")] == [1, 1, 0]

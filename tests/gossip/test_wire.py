@@ -20,7 +20,7 @@ from swarmpy.gossip.wire import (
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
 
 HERE = ("127.0.0.1", 7947)
-PLAIN = b"who is there?"
+PLAIN = b"gossip packet"
 
 
 def ring(*ids: int, primary: int | None = None) -> GossipKeyRing:
@@ -44,7 +44,7 @@ def refused(by: Wire) -> dict[str, int]:
     return {reason: count for reason, count in by.dropped.items() if count}
 
 
-def test_what_one_node_seals_another_opens_once() -> None:
+def test_a_packet_is_decrypted_once_and_replays_are_dropped() -> None:
     data, other = sealed(wire(1)), wire(2)
     assert other.open(data, HERE, 0.0) == PLAIN
     assert other.open(data, HERE, 0.0) is None
@@ -58,7 +58,7 @@ def test_a_packet_is_never_too_long_for_a_tunnel() -> None:
     assert PLAIN_MAX_BYTES == 1343
 
 
-def test_own_packets_sent_back_are_not_heard() -> None:
+def test_reflected_packets_are_dropped() -> None:
     a = wire()
     assert a.open(sealed(a), HERE, 0.0) is None
     assert refused(a) == {"replayed": 1}
@@ -77,13 +77,13 @@ def test_own_packets_sent_back_are_not_heard() -> None:
     ],
     ids=["other swarm", "other key", "cut", "too short", "too long", "empty", "other version"],
 )
-def test_what_is_not_ours_is_dropped_and_counted(make: Callable[[], bytes], reason: str) -> None:
+def test_invalid_packets_are_dropped_and_counted(make: Callable[[], bytes], reason: str) -> None:
     other = wire(2)
     assert other.open(make(), HERE, 0.0) is None
     assert refused(other) == {reason: 1}
 
 
-def test_without_keys_nothing_is_said_or_heard() -> None:
+def test_without_keys_nothing_is_sent_or_received() -> None:
     deaf = wire(2, keys=GossipKeyRing())
     assert deaf.seal(PLAIN) is None
     assert deaf.open(sealed(wire()), HERE, 0.0) is None
@@ -108,14 +108,14 @@ def test_no_packet_is_lost_while_keys_are_rotated_one_node_after_the_other() -> 
     ],
     ids=["four keys", "no such primary", "ids that look alike", "short key"],
 )
-def test_a_ring_that_cannot_be_used_changes_nothing(bad: GossipKeyRing) -> None:
+def test_an_invalid_ring_leaves_the_keys_unchanged(bad: GossipKeyRing) -> None:
     a = wire()
     with pytest.raises(InvalidInput):
         a.set_keys(bad)
     assert wire(2).open(sealed(a), HERE, 0.0) == PLAIN
 
 
-def test_no_nonce_comes_twice_also_when_all_numbers_are_used() -> None:
+def test_nonces_stay_unique_when_the_counter_is_exhausted() -> None:
     a = wire()
     first = sealed(a)
     a._number = NUMBERS - 1
@@ -128,17 +128,17 @@ def test_no_nonce_comes_twice_also_when_all_numbers_are_used() -> None:
     assert [other.open(data, HERE, 0.0) for data in (first, last, next_life)] == [PLAIN] * 3
 
 
-def test_a_sender_of_too_much_is_not_heard_and_others_are() -> None:
+def test_the_rate_limit_applies_per_sender() -> None:
     a, b = wire(1), Wire("c1", random.Random(2), 0.0, a_peer=Rate(per_s=10, burst=3))
     b.set_keys(ring(1))
     heard = [b.open(sealed(a), HERE, 0.0) for _ in range(6)]
-    assert heard.count(PLAIN) == 4  # the first, as a stranger, and its bucket
+    assert heard.count(PLAIN) == 4  # one unauthenticated packet, then the burst
     assert refused(b) == {"rate": 2}
     assert b.open(sealed(wire(3)), ("127.0.0.2", 7947), 0.0) == PLAIN
     assert b.open(sealed(a), HERE, 0.1) == PLAIN
 
 
-def test_noise_from_everywhere_takes_no_memory_and_no_peers_turn() -> None:
+def test_forged_traffic_uses_no_memory_and_does_not_starve_peers() -> None:
     a = wire(1)
     b = Wire("c1", random.Random(2), 0.0, strangers=Rate(per_s=10, burst=100))
     b.set_keys(ring(1))

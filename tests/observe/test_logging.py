@@ -29,7 +29,7 @@ def logged(level: str = "info", **fields: object) -> dict[str, object]:
     return event
 
 
-def test_machines_get_json() -> None:
+def test_output_is_json_without_a_terminal() -> None:
     event = logged(task="t1", wait_s=0.12)
     assert (event["event"], event["level"]) == ("task_assigned", "info")
     assert (event["task"], event["wait_s"]) == ("t1", 0.12)
@@ -37,7 +37,7 @@ def test_machines_get_json() -> None:
 
 
 @pytest.mark.parametrize(("environ", "coloured"), [({}, True), ({"NO_COLOR": "1"}, False)])
-def test_people_get_lines(environ: dict[str, str], coloured: bool) -> None:
+def test_output_is_text_on_a_terminal(environ: dict[str, str], coloured: bool) -> None:
     stream = Terminal()
     configure(stream, environ)
     structlog.get_logger().info("task_assigned", task="t1")
@@ -50,7 +50,7 @@ def test_the_level_comes_from_the_environment() -> None:
     configure(stream, {"SWARMPY_LOG": "WARNING"})
     structlog.get_logger().info("unimportant")
     assert not stream.getvalue()
-    with pytest.raises(InvalidInput, match="SWARMPY_LOG=loud is no log level"):
+    with pytest.raises(InvalidInput, match="SWARMPY_LOG=loud is not a valid log level"):
         configure(stream, {"SWARMPY_LOG": "loud"})
 
 
@@ -61,7 +61,7 @@ def test_a_field_named_like_a_secret_is_hidden(name: str) -> None:
     assert logged(**{name: "swordfish"})[name] == "***"
 
 
-def test_a_token_is_hidden_wherever_it_stands() -> None:
+def test_a_token_is_redacted_inside_any_field() -> None:
     event = logged(argv="swarmpy join --token SWMPY-1-worker-abc-def-ghi 10.0.0.1:4242")
     assert event["argv"] == "swarmpy join --token SWMPY-1-*** 10.0.0.1:4242"
 

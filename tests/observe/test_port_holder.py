@@ -1,4 +1,4 @@
-"""Who has a port is named, so that nobody has to look for it."""
+"""Finding the program that is using a port."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from swarmpy.observe.port_holder import port_holder
 @pytest.mark.parametrize(
     ("kind", "protocol"), [(socket.SOCK_STREAM, "tcp"), (socket.SOCK_DGRAM, "udp")]
 )
-def test_the_program_behind_a_port_is_named(
+def test_the_program_using_a_port_is_found(
     family: socket.AddressFamily, kind: socket.SocketKind, protocol: str
 ) -> None:
     with socket.socket(family, kind) as sock:
@@ -26,7 +26,7 @@ def test_the_program_behind_a_port_is_named(
         assert port_holder(sock.getsockname()[1], protocol) == f"{name} (pid {os.getpid()})"
 
 
-def test_a_port_that_nobody_has_is_nobodys() -> None:
+def test_a_free_port_gives_the_generic_description() -> None:
     with socket.socket() as sock:
         sock.bind(("", 0))
         free = sock.getsockname()[1]

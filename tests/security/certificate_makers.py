@@ -1,4 +1,4 @@
-"""Makes the authority and the nodes that tests of TLS need."""
+"""Creates the CAs and node identities for TLS tests."""
 
 import time
 from functools import cache
@@ -9,7 +9,7 @@ from swarmpy.security.node_identity import NodeIdentity
 
 
 def authority(cluster_id: str = "cluster1") -> Authority:
-    """Return the same one every time."""
+    """Return the same CA on every call."""
     return _authority(cluster_id)
 
 

@@ -1,4 +1,4 @@
-"""As much of a Disk as an identity needs, on real files."""
+"""The subset of Disk that identity files need, on real files."""
 
 from pathlib import Path
 

@@ -33,12 +33,12 @@ def test_a_backup_opens_with_its_passphrase_and_no_other() -> None:
     closed = ClosedBackup("b", made(BackupKey.from_passphrase("open sesame", random.Random(3))))
     assert closed.wants_passphrase
     assert closed.open("open sesame") == CONTENT
-    with pytest.raises(PermissionDenied, match="this passphrase does not open b"):
+    with pytest.raises(PermissionDenied, match="wrong passphrase for b"):
         closed.open("close sesame")
 
 
 @pytest.mark.parametrize("passphrase", ["", "short", "x" * 1025])
-def test_a_passphrase_has_some_length(passphrase: str) -> None:
+def test_passphrase_length_is_validated(passphrase: str) -> None:
     with pytest.raises(InvalidInput, match="expected 8 to 1024"):
         BackupKey.from_passphrase(passphrase, random.Random(3))
 
@@ -52,14 +52,14 @@ def test_a_passphrase_has_some_length(passphrase: str) -> None:
     ],
     ids=["another", "another kind", "cut"],
 )
-def test_a_wrong_key_is_told(typed: str, error: type[Exception]) -> None:
+def test_a_wrong_key_is_rejected(typed: str, error: type[Exception]) -> None:
     with pytest.raises(error):
         ClosedBackup("b", DATA).open(typed)
 
 
 @given(st.integers(min_value=0))
 def test_any_shorter_file_is_refused(size: int) -> None:
-    with pytest.raises(InvalidInput, match=r"no backup|not complete"):
+    with pytest.raises(InvalidInput, match=r"not a SwarmPy backup|incomplete"):
         ClosedBackup("b", DATA[: size % len(DATA)])
 
 
@@ -68,17 +68,17 @@ def test_any_flipped_bit_is_refused(data: st.DataObject) -> None:
     flipped = bytearray(DATA)
     bit = data.draw(st.integers(0, len(flipped) * 8 - 1))
     flipped[bit // 8] ^= 1 << bit % 8
-    with pytest.raises(InvalidInput, match=r"no backup|not complete|newer"):
+    with pytest.raises(InvalidInput, match=r"not a SwarmPy backup|incomplete|newer"):
         ClosedBackup("b", bytes(flipped))
 
 
 @pytest.mark.parametrize("data", [b"", b"PK\x03\x04", MAGIC[:-1]], ids=["empty", "zip", "cut"])
-def test_what_is_no_backup_is_refused(data: bytes) -> None:
-    with pytest.raises(InvalidInput, match="no backup"):
+def test_other_files_are_rejected(data: bytes) -> None:
+    with pytest.raises(InvalidInput, match="not a SwarmPy backup"):
         ClosedBackup("b", data)
 
 
-def test_a_newer_format_says_so() -> None:
+def test_a_newer_format_is_reported() -> None:
     file = BackupFile.FromString(DATA.removeprefix(MAGIC))
     file.format = 3
     with pytest.raises(InvalidInput, match="newer swarmpy"):

@@ -44,7 +44,7 @@ def signed(role: NodeRole.ValueType, csr: bytes | None = None) -> x509.Certifica
         pytest.param(NODE_ROLE_MANAGER, ["node1.node.swarmpy", "manager.swarmpy"], id="manager"),
     ],
 )
-def test_a_certificate_says_who_a_node_is(role: NodeRole.ValueType, names: list[str]) -> None:
+def test_a_certificate_identifies_its_node(role: NodeRole.ValueType, names: list[str]) -> None:
     certificate = signed(role)
     assert subject_of(certificate) == Subject("node1", role, "cluster1")
     extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
@@ -53,13 +53,13 @@ def test_a_certificate_says_who_a_node_is(role: NodeRole.ValueType, names: list[
     assert set(usage) == {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
-def test_a_certificate_allows_for_clocks_that_differ_and_ends_after_its_ttl() -> None:
+def test_a_certificate_is_backdated_and_expires_after_its_ttl() -> None:
     certificate = signed(NODE_ROLE_WORKER)
     assert certificate.not_valid_before_utc.timestamp() == NOW_S - CLOCK_SKEW_S
     assert certificate.not_valid_after_utc.timestamp() == NOW_S + 60
 
 
-def test_the_authority_outlives_its_swarm_and_signs_no_other_authority() -> None:
+def test_the_ca_lasts_20_years_and_cannot_sign_intermediates() -> None:
     ca = read_certificate(Authority.create("cluster1", NOW_S).ca_certificate_pem)
     lifetime = ca.not_valid_after_utc - ca.not_valid_before_utc
     assert lifetime.days == 20 * 365
@@ -68,7 +68,7 @@ def test_the_authority_outlives_its_swarm_and_signs_no_other_authority() -> None
     assert limits.path_length == 0
 
 
-def test_what_a_request_asks_for_is_ignored() -> None:
+def test_the_subject_and_extensions_of_a_request_are_ignored() -> None:
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
     request = (
         x509.CertificateSigningRequestBuilder()
@@ -103,9 +103,9 @@ def request_for_a_key_that_is_not_held() -> bytes:
 @pytest.mark.parametrize(
     ("csr", "message"),
     [
-        pytest.param(b"nothing", "cannot be read", id="no request"),
+        pytest.param(b"nothing", "cannot parse", id="no request"),
         pytest.param(rsa_request(), "P-256", id="another kind of key"),
-        pytest.param(request_for_a_key_that_is_not_held(), "own key", id="somebody else's key"),
+        pytest.param(request_for_a_key_that_is_not_held(), "own key", id="foreign key"),
     ],
 )
 def test_a_bad_request_is_refused(csr: bytes, message: str) -> None:
@@ -121,7 +121,7 @@ def test_an_identity_survives_being_saved(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / IDENTITY_FILE).stat().st_mode) == 0o600
 
 
-def test_a_damaged_identity_says_so(tmp_path: Path) -> None:
+def test_a_damaged_identity_is_reported(tmp_path: Path) -> None:
     disk = PlainDisk()
     node("node1").save(disk, tmp_path)
     path = tmp_path / IDENTITY_FILE
@@ -132,7 +132,7 @@ def test_a_damaged_identity_says_so(tmp_path: Path) -> None:
 
 def test_the_parts_of_an_identity_belong_together() -> None:
     one, other = node("node1"), node("node2")
-    with pytest.raises(InvalidInput, match="key is not"):
+    with pytest.raises(InvalidInput, match="key does not match"):
         NodeIdentity.read(one.certificate_pem, other.key_pem, one.ca_certificate_pem)
     foreign = authority("cluster2").ca_certificate_pem
     with pytest.raises(InvalidInput, match="another swarm"):
@@ -148,5 +148,5 @@ def test_nothing_secret_is_in_a_repr() -> None:
 
 
 def test_an_authority_needs_its_own_key() -> None:
-    with pytest.raises(InvalidInput, match="not the one of its certificate"):
+    with pytest.raises(InvalidInput, match="does not match the CA certificate"):
         Authority(authority().ca_certificate_pem, authority("cluster2").ca_key_pem)

@@ -29,13 +29,13 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "raft-keys.pb"
 
 
-def test_a_ring_comes_back_with_its_label(path: Path) -> None:
+def test_a_ring_and_its_header_round_trip(path: Path) -> None:
     ring = read(path, encode(LABEL, KEYS, KEY, random.Random(1)))
     assert ring.label == LABEL
     assert ring.open(KEY) == KEYS
 
 
-def test_no_file_is_no_ring(path: Path) -> None:
+def test_reading_a_missing_file_returns_none(path: Path) -> None:
     assert ClosedRing.read(PlainDisk(), path, node_id="n1", purpose="raft") is None
 
 
@@ -44,9 +44,9 @@ def test_no_key_is_in_the_file(path: Path) -> None:
     assert not any(key in data for key in [*KEYS.keys.values(), KEY])
 
 
-def test_another_key_is_told_from_damage(path: Path) -> None:
+def test_a_wrong_key_is_distinguished_from_damage(path: Path) -> None:
     data = encode(LABEL, KEYS, KEY, random.Random(1))
-    with pytest.raises(PermissionDenied, match="does not open"):
+    with pytest.raises(PermissionDenied, match="wrong key for"):
         read(path, data).open(b"x" * 32)
 
 
@@ -71,7 +71,9 @@ def test_any_shorter_file_is_damage(path: Path, size: int) -> None:
 @pytest.mark.parametrize(
     ("node_id", "purpose"), [("n2", "raft"), ("n1", "node")], ids=["node", "purpose"]
 )
-def test_a_file_of_another_place_is_named(path: Path, node_id: str, purpose: str) -> None:
+def test_a_file_for_another_node_or_purpose_is_rejected(
+    path: Path, node_id: str, purpose: str
+) -> None:
     data = encode(LABEL, KEYS, KEY, random.Random(1))
     with pytest.raises(StorageCorrupt, match="raft keys of node n1"):
         read(path, data, node_id, purpose)
@@ -88,9 +90,7 @@ def test_a_file_of_another_place_is_named(path: Path, node_id: str, purpose: str
     ],
     ids=lambda change: next(iter(change)),
 )
-def test_whoever_changes_the_label_cannot_open_the_keys(
-    path: Path, change: dict[str, object]
-) -> None:
+def test_a_modified_header_makes_unwrapping_fail(path: Path, change: dict[str, object]) -> None:
     file = KeyFile.FromString(encode(LABEL, KEYS, KEY, random.Random(1)))
     forged = KeyFile.FromString(encode(replace(LABEL, **change), KEYS, KEY, random.Random(1)))  # type: ignore[arg-type]
     ring, donor = KeyRing.FromString(forged.ring), KeyRing.FromString(file.ring)
@@ -101,7 +101,7 @@ def test_whoever_changes_the_label_cannot_open_the_keys(
         swapped.open(KEY)
 
 
-def test_a_newer_format_says_so(path: Path) -> None:
+def test_a_newer_format_is_reported(path: Path) -> None:
     file = KeyFile.FromString(encode(LABEL, KEYS, KEY, random.Random(1)))
     file.format = 3
     with pytest.raises(StorageCorrupt, match="newer swarmpy"):

@@ -15,19 +15,19 @@ def seal(node_id: str = "n1", keys: DataKeys | None = None) -> Seal:
 
 
 @given(st.binary(max_size=200))
-def test_what_is_sealed_opens_and_does_not_show(plain: bytes) -> None:
+def test_encryption_round_trips_and_hides_the_plaintext(plain: bytes) -> None:
     closed = seal().close(plain, "a")
     assert seal().open(closed, "a") == plain
     assert len(plain) < 4 or plain not in closed
 
 
-def test_nothing_is_sealed_twice_alike() -> None:
+def test_equal_plaintexts_give_different_ciphertexts() -> None:
     one = seal()
     assert one.close(b"same", "a") != one.close(b"same", "a")
 
 
 @given(st.data())
-def test_any_flipped_bit_is_told(data: st.DataObject) -> None:
+def test_any_flipped_bit_is_detected(data: st.DataObject) -> None:
     closed = bytearray(seal().close(b"what it was", "a"))
     bit = data.draw(st.integers(0, len(closed) * 8 - 1))
     closed[bit // 8] ^= 1 << bit % 8
@@ -36,7 +36,7 @@ def test_any_flipped_bit_is_told(data: st.DataObject) -> None:
 
 
 @given(st.integers(min_value=0))
-def test_any_shorter_file_is_told(size: int) -> None:
+def test_any_truncation_is_detected(size: int) -> None:
     closed = seal().close(b"what it was", "a")
     with pytest.raises(StorageCorrupt):
         seal().open(closed[: size % len(closed)], "a")
@@ -52,19 +52,19 @@ def test_any_shorter_file_is_told(size: int) -> None:
     ],
     ids=["another node", "another name", "another key", "no such key"],
 )
-def test_it_opens_at_its_own_place_only(other: Seal, name: str) -> None:
+def test_decryption_needs_the_same_node_name_and_key(other: Seal, name: str) -> None:
     with pytest.raises(StorageCorrupt):
         other.open(seal().close(b"what it was", "a"), name)
 
 
-def test_a_newer_format_says_so() -> None:
+def test_a_newer_format_is_reported() -> None:
     file = SealedFile.FromString(seal().close(b"x", "a"))
     file.format = 2
     with pytest.raises(StorageCorrupt, match="newer swarmpy"):
         seal().open(file.SerializeToString(), "a")
 
 
-def test_old_keys_open_and_the_newest_seals() -> None:
+def test_old_keys_decrypt_and_the_newest_encrypts() -> None:
     old = DataKeys.create(random.Random(1))
     closed, new = seal(keys=old).close(b"x", "a"), seal(keys=old.with_new_key(random.Random(3)))
     assert new.open(closed, "a") == b"x"

@@ -1,4 +1,4 @@
-"""What the contexts allow; handshakes over real sockets are in tests/rpc."""
+"""TLS context settings and manager verification. Real handshakes are tested in tests/rpc."""
 
 import ssl
 import time
@@ -20,7 +20,7 @@ def der(identity: NodeIdentity) -> bytes:
     return certificate.public_bytes(serialization.Encoding.DER)
 
 
-def test_nothing_older_than_tls_1_3_is_spoken() -> None:
+def test_the_minimum_version_is_tls_1_3() -> None:
     identity = node("node1")
     for context in (
         server_context(identity, ["a"]),
@@ -30,7 +30,7 @@ def test_nothing_older_than_tls_1_3_is_spoken() -> None:
         assert context.minimum_version == ssl.TLSVersion.TLSv1_3
 
 
-def test_a_manager_of_the_tokens_swarm_is_believed() -> None:
+def test_a_manager_of_the_tokens_swarm_is_accepted() -> None:
     ca = authority().ca_certificate_pem
     verify_offer(ca, digest_of(ca), der(node("node1")), time.time())
 
@@ -39,15 +39,15 @@ def test_a_manager_of_the_tokens_swarm_is_believed() -> None:
     ("digest_swarm", "leaf", "ahead_s", "error", "message"),
     [
         pytest.param(
-            "cluster2", node("node1"), 0, TokenRefused, "for another swarm", id="another swarm"
+            "cluster2", node("node1"), 0, TokenRefused, "for a different swarm", id="another swarm"
         ),
         pytest.param(
             "cluster1",
             node("node1", cluster_id="cluster2"),
             0,
             PermissionDenied,
-            "without being of it",
-            id="shows an authority that did not sign it",
+            "not signed by the cluster CA",
+            id="not signed by the presented CA",
         ),
         pytest.param(
             "cluster1", node("w1", NODE_ROLE_WORKER), 0, PermissionDenied, "a worker", id="worker"
@@ -60,7 +60,7 @@ def test_a_manager_of_the_tokens_swarm_is_believed() -> None:
         ),
     ],
 )
-def test_whoever_cannot_prove_to_be_a_manager_of_it_learns_no_secret(
+def test_a_server_that_is_not_a_manager_of_the_swarm_is_rejected(
     digest_swarm: str, leaf: NodeIdentity, ahead_s: float, error: type[SwarmPyError], message: str
 ) -> None:
     digest = authority(digest_swarm).digest

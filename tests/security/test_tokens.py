@@ -17,7 +17,7 @@ TOKEN = mint(NODE_ROLE_WORKER, DIGEST, "k3x9", SECRET)
     token_id=st.text("0123456789abcdefghijklmnopqrstuvwxyz", min_size=1, max_size=20),
     secret=st.binary(min_size=16, max_size=16),
 )
-def test_a_token_says_again_what_it_was_minted_from(
+def test_a_token_round_trips(
     role: NodeRole.ValueType, digest: bytes, token_id: str, secret: bytes
 ) -> None:
     text = mint(role, digest.hex(), token_id, secret)
@@ -27,20 +27,18 @@ def test_a_token_says_again_what_it_was_minted_from(
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        pytest.param("", "lacks SWMPY-1", id="empty"),
-        pytest.param("SWMTKN-1-abc-def", "lacks SWMPY-1", id="another program's"),
-        pytest.param("SWMPY-2-abc", "newer kind", id="a later version's"),
-        pytest.param(TOKEN[:-1], "not complete", id="cut off"),
-        pytest.param(TOKEN + "0", "not complete", id="too long"),
-        pytest.param(TOKEN.upper(), "not complete", id="upper case"),
-        pytest.param("SWMPY-1-" + "a" * 100_000, "not complete", id="huge"),
-        pytest.param(TOKEN[:-25] + "z" * 25, "changed on its way", id="secret out of range"),
-        pytest.param(
-            TOKEN.replace(TOKEN.split("-")[3], "z" * 50), "changed on its way", id="digest"
-        ),
+        pytest.param("", "must start with SWMPY-1", id="empty"),
+        pytest.param("SWMTKN-1-abc-def", "must start with SWMPY-1", id="another program's"),
+        pytest.param("SWMPY-2-abc", "newer format", id="a later version's"),
+        pytest.param(TOKEN[:-1], "incomplete", id="cut off"),
+        pytest.param(TOKEN + "0", "incomplete", id="too long"),
+        pytest.param(TOKEN.upper(), "incomplete", id="upper case"),
+        pytest.param("SWMPY-1-" + "a" * 100_000, "incomplete", id="huge"),
+        pytest.param(TOKEN[:-25] + "z" * 25, "corrupted", id="secret out of range"),
+        pytest.param(TOKEN.replace(TOKEN.split("-")[3], "z" * 50), "corrupted", id="digest"),
     ],
 )
-def test_what_is_no_token_is_refused_with_the_reason(text: str, message: str) -> None:
+def test_malformed_tokens_are_rejected_with_the_reason(text: str, message: str) -> None:
     with pytest.raises(TokenRefused, match=message) as caught:
         parse(text)
     assert caught.value.remedy

@@ -9,7 +9,7 @@ from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import RebalancePolicy
 
 
-def test_what_is_set_changes_as_a_whole_and_nothing_else() -> None:
+def test_merging_replaces_set_fields_and_keeps_the_rest() -> None:
     spec = ClusterSpec(
         heartbeat_s=2,
         address_pools=["10.1.0.0/16", "10.2.0.0/16"],
@@ -29,16 +29,16 @@ def test_what_is_set_changes_as_a_whole_and_nothing_else() -> None:
         (ClusterSpec(node_certificate_ttl_s=60), "node_certificate_ttl_s: is 60"),
         (ClusterSpec(task_history=5000), "task_history: is 5000"),
         (ClusterSpec(address_pools=["10.0.0.1/8"]), r"address_pools\[0\]: is '10.0.0.1/8'"),
-        (ClusterSpec(address_pools=["10.0.0.0/30"]), "for one network"),
-        (ClusterSpec(address_pools=["10.0.0.0/8", "10.1.0.0/16"]), "none within another"),
+        (ClusterSpec(address_pools=["10.0.0.0/30"]), "the size of one network"),
+        (ClusterSpec(address_pools=["10.0.0.0/8", "10.1.0.0/16"]), "pools that do not overlap"),
     ],
 )
-def test_what_cannot_be_is_named(settings: ClusterSpec, message: str) -> None:
+def test_invalid_settings_are_reported(settings: ClusterSpec, message: str) -> None:
     with pytest.raises(InvalidInput, match=message):
         validate_cluster_settings(settings)
 
 
-def test_what_can_be_is_taken() -> None:
+def test_valid_settings_are_accepted() -> None:
     validate_cluster_settings(ClusterSpec())
     pools = ["10.1.0.0/16", "10.2.0.0/24"]
     validate_cluster_settings(ClusterSpec(address_pools=pools, heartbeat_s=5, task_history=1))

@@ -24,7 +24,7 @@ def fresh(number: int) -> bytes:
 
 
 def steps(count: int) -> list[GossipKeyRing]:
-    """Return the rings of so many steps, each taken when it is due."""
+    """Return the initial ring and the rings after `count` steps, each taken when it is due."""
     rings = [first_ring(fresh(1), T0)]
     for number in range(count):
         after = next_ring(rings[-1], fresh(100 + number), due_at_ms(rings[-1]))
@@ -89,7 +89,7 @@ def test_when_a_node_is_removed_no_key_that_it_may_know_outlasts_three_steps() -
 
 
 @given(st.integers(0, 8), st.lists(st.booleans(), min_size=1, max_size=30))
-def test_whenever_nodes_are_removed_distrust_ends_and_no_step_locks_anybody_out(
+def test_removals_complete_their_rotation_and_lock_no_node_out(
     count: int, removals: list[bool]
 ) -> None:
     ring, number = steps(count)[-1], 1000
@@ -106,7 +106,7 @@ def test_whenever_nodes_are_removed_distrust_ends_and_no_step_locks_anybody_out(
     assert not ring.distrusted_id
 
 
-def test_removals_that_never_end_do_not_keep_an_old_key_for_ever() -> None:
+def test_continuous_removals_do_not_stall_rotation() -> None:
     ring = first_ring(fresh(1), T0)
     for number in range(20):
         after = next_ring(distrusted(ring), fresh(100 + number), due_at_ms(distrusted(ring)))
@@ -121,7 +121,7 @@ def test_a_swarm_without_keys_gets_one_at_once() -> None:
 
 
 @given(st.integers(0, 40))
-def test_whoever_is_a_step_behind_hears_everybody_and_is_heard(count: int) -> None:
+def test_a_node_one_step_behind_can_still_gossip(count: int) -> None:
     before, after = steps(count + 1)[-2:]
     assert len(after.keys) <= KEYS_MAX
     for one, other in ((before, after), (after, before)):

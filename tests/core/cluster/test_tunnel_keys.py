@@ -1,4 +1,4 @@
-"""Two nodes agree on a key for their tunnel, though one has missed what the ring did last."""
+"""Two nodes agree on a tunnel key even if one has missed the latest rotation."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_they_agree_though_one_is_a_whole_rotation_behind() -> None:
     assert key_for(rings[-1], rings[0]) is None
 
 
-def test_each_primary_key_gives_another_and_none_is_that_of_gossip() -> None:
+def test_each_primary_key_derives_a_distinct_key_that_differs_from_the_gossip_keys() -> None:
     rings = history()
     used = {key_for(ring, ring) for ring in rings}
     assert len(used) == rings[-1].primary_id

@@ -1,4 +1,4 @@
-"""Short makers for the tests of gossip."""
+"""Builders and helpers for the SWIM tests."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from swarmpy.pb.gossip_pb2 import (
 
 
 def said(name: str, epoch: int = 1, incarnation: int = 0) -> GossipMember:
-    """Return what a node says of itself; its address is its name."""
+    """Return a member record whose address is its name."""
     return GossipMember(node_id=name, address=name, epoch=epoch, incarnation=incarnation)
 
 
 def node(
     *known: str, me: str = "me", epoch: int = 5, profile: Profile = DEFAULT, seed: int = 1
 ) -> Gossip:
-    """Return a node at second 0 that knows these, with nothing left to send or to tell."""
+    """Return a node at time 0 that knows these members, with its outbox and events drained."""
     gossip = Gossip(said(me, epoch), profile, random.Random(seed), 0.0)
     gossip.join([said(name) for name in known], 0.0, ask=False)
     gossip.outbox()
@@ -41,7 +41,7 @@ def told(
     *,
     refused: bool = False,
 ) -> GossipRumour:
-    """Return a rumour."""
+    """Return a membership update."""
     who = GossipMember(node_id=name, epoch=epoch, incarnation=incarnation)
     if state == GossipState.GOSSIP_STATE_ALIVE:
         who.address = name
@@ -67,7 +67,7 @@ def entry(
 
 
 def run(gossip: Gossip, start: float, end: float) -> list[GossipPacket]:
-    """Let time pass with nothing coming in; return the packets it sent."""
+    """Advance time without incoming messages, and return the packets sent."""
     packets = []
     now = start
     for _ in range(10_000):
@@ -76,7 +76,7 @@ def run(gossip: Gossip, start: float, end: float) -> list[GossipPacket]:
         if now > end:
             return packets
         gossip.tick(now)
-    raise AssertionError("it never sleeps")
+    raise AssertionError("the state machine never becomes idle")
 
 
 def state_of(gossip: Gossip, name: str) -> GossipState.ValueType | None:

@@ -1,4 +1,4 @@
-"""However two nodes came to differ, they end with the same tables."""
+"""Anti-entropy makes the tables converge, however they came to differ."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def tables(swarm: GossipSwarm) -> set[tuple[int, int]]:
     ),
     apart_s=st.sampled_from([1.0, 20.0, 100.0]),
 )
-def test_what_digests_bring_is_what_a_full_set_would(
+def test_anti_entropy_gives_the_same_result_as_a_full_sync(
     changes: list[tuple[int, int, bool]], apart_s: float
 ) -> None:
     swarm = GossipSwarm(2, 1)
@@ -59,10 +59,10 @@ def test_what_digests_bring_is_what_a_full_set_would(
 @pytest.mark.parametrize(
     ("count", "apart_s"),
     [
-        pytest.param(3, 10.0, id="lately"),
-        pytest.param(500, 10.0, id="much-lately"),
-        pytest.param(3, 2 * DEFAULT.recent_s, id="long-ago"),
-        pytest.param(1500, 2 * DEFAULT.recent_s, id="much-long-ago"),
+        pytest.param(3, 10.0, id="few-recent"),
+        pytest.param(500, 10.0, id="many-recent"),
+        pytest.param(3, 2 * DEFAULT.recent_s, id="few-old"),
+        pytest.param(1500, 2 * DEFAULT.recent_s, id="many-old"),
     ],
 )
 def test_a_partition_of_any_length_leaves_no_difference(count: int, apart_s: float) -> None:
@@ -79,7 +79,7 @@ def test_a_partition_of_any_length_leaves_no_difference(count: int, apart_s: flo
     assert tables(swarm) == {(count, swarm.machines[0].gossip.table_hash)}
 
 
-def test_who_joins_gets_everything_at_once() -> None:
+def test_a_joining_node_receives_the_full_state_at_once() -> None:
     swarm = GossipSwarm(4, 3)
     for number in range(450):
         put(swarm, number % 3, number)

@@ -1,4 +1,4 @@
-"""What makes no sense changes nothing, is counted, and never raises."""
+"""Invalid input is counted, changes no state, and never raises."""
 
 from __future__ import annotations
 
@@ -41,21 +41,21 @@ def picture(gossip: Gossip) -> tuple[object, ...]:
 
 
 @pytest.mark.parametrize(
-    "rumour",
+    "update",
     [
         pytest.param(GossipRumour(), id="empty"),
         pytest.param(told(GOSSIP_STATE_ALIVE, "x", epoch=0), id="no-epoch"),
-        pytest.param(told(GOSSIP_STATE_ALIVE, "x", epoch=HUGE), id="an-epoch-nothing-can-beat"),
-        pytest.param(told(GOSSIP_STATE_SUSPECT, "me", 5, HUGE), id="an-incarnation-like-that"),
+        pytest.param(told(GOSSIP_STATE_ALIVE, "x", epoch=HUGE), id="epoch-too-large"),
+        pytest.param(told(GOSSIP_STATE_SUSPECT, "me", 5, HUGE), id="incarnation-too-large"),
         pytest.param(told(GOSSIP_STATE_ALIVE, "x" * 300), id="an-id-too-long"),
         pytest.param(GossipRumour(member=GossipMember(node_id="x", epoch=1)), id="no-address"),
-        pytest.param(told(7, "a"), id="a-state-yet-unknown"),  # type: ignore[arg-type]
+        pytest.param(told(7, "a"), id="unknown-state"),  # type: ignore[arg-type]
     ],
 )
-def test_a_senseless_rumour_changes_nothing(rumour: GossipRumour) -> None:
+def test_an_invalid_update_changes_nothing(update: GossipRumour) -> None:
     gossip = node("a", "b")
     before = picture(gossip)
-    gossip.receive(packet(rumour), 1.0)
+    gossip.receive(packet(update), 1.0)
     assert picture(gossip) == before
     assert gossip.malformed == 1
 
@@ -66,13 +66,13 @@ def test_a_senseless_rumour_changes_nothing(rumour: GossipRumour) -> None:
         pytest.param(GossipEndpoint(), id="empty"),
         pytest.param(entry("t", epoch=0), id="no-epoch"),
         pytest.param(entry("t", sequence=0), id="no-sequence"),
-        pytest.param(entry("t", sequence=HUGE), id="a-sequence-nothing-can-beat"),
+        pytest.param(entry("t", sequence=HUGE), id="sequence-too-large"),
         pytest.param(entry("t" * 300), id="an-id-too-long"),
         pytest.param(entry("t", owner=""), id="no-owner"),
         pytest.param(many_ports(), id="more-than-fits-into-a-packet"),
     ],
 )
-def test_a_senseless_endpoint_changes_nothing(endpoint: GossipEndpoint) -> None:
+def test_an_invalid_endpoint_changes_nothing(endpoint: GossipEndpoint) -> None:
     gossip = node("a", "b")
     before = picture(gossip)
     gossip.receive(GossipPacket(sender_id="a", endpoints=[endpoint, entry("good")]), 1.0)
@@ -82,7 +82,7 @@ def test_a_senseless_endpoint_changes_nothing(endpoint: GossipEndpoint) -> None:
     assert picture(gossip)[1] == before[1]
 
 
-def test_more_entries_than_a_frame_may_have_are_refused_as_a_whole() -> None:
+def test_a_message_with_too_many_entries_is_rejected_entirely() -> None:
     gossip = node("a")
     entries = [entry(f"t{number}") for number in range(ENTRIES_MOST + 1)]
     frame = GossipFrame(sender=said("a"), set=GossipSet(endpoints=entries))
@@ -148,7 +148,7 @@ PACKETS = st.builds(
 
 
 @given(st.lists(PACKETS, max_size=6))
-def test_packets_of_any_content_leave_a_node_that_works(packets: list[GossipPacket]) -> None:
+def test_arbitrary_packets_leave_the_node_working(packets: list[GossipPacket]) -> None:
     gossip = node("a", "b")
     gossip.put(entry("mine"), 0.0)
     now = 1.0

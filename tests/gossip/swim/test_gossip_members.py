@@ -1,4 +1,4 @@
-"""What becomes of a member is decided by (epoch, incarnation), not by the order of hearing."""
+"""A member's state depends on (epoch, incarnation), not on the order of messages."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ DEAD, LEFT = GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT
 @pytest.mark.parametrize(
     ("first", "second", "state"),
     [
-        pytest.param((ALIVE, 1, 3), (SUSPECT, 1, 3), SUSPECT, id="a-doubt-of-the-same-version"),
-        pytest.param((ALIVE, 1, 3), (SUSPECT, 1, 2), ALIVE, id="a-doubt-that-is-outdated"),
+        pytest.param((ALIVE, 1, 3), (SUSPECT, 1, 3), SUSPECT, id="suspect-at-the-same-version"),
+        pytest.param((ALIVE, 1, 3), (SUSPECT, 1, 2), ALIVE, id="stale-suspicion"),
         pytest.param((SUSPECT, 1, 3), (ALIVE, 1, 3), SUSPECT, id="no-refutation"),
         pytest.param((SUSPECT, 1, 3), (ALIVE, 1, 4), ALIVE, id="a-refutation"),
         pytest.param((DEAD, 1, 3), (ALIVE, 1, 3), DEAD, id="the-dead-stay-dead"),
-        pytest.param((DEAD, 1, 3), (ALIVE, 1, 4), ALIVE, id="unless-they-say-otherwise"),
-        pytest.param((DEAD, 1, 9), (ALIVE, 2, 0), ALIVE, id="another-life"),
-        pytest.param((ALIVE, 2, 0), (DEAD, 1, 9), ALIVE, id="the-death-of-an-earlier-life"),
-        pytest.param((LEFT, 1, 3), (SUSPECT, 1, 3), LEFT, id="who-left-is-not-missed"),
-        pytest.param((LEFT, 1, 3), (ALIVE, 1, 4), ALIVE, id="who-left-comes-back"),
+        pytest.param((DEAD, 1, 3), (ALIVE, 1, 4), ALIVE, id="refuted-death"),
+        pytest.param((DEAD, 1, 9), (ALIVE, 2, 0), ALIVE, id="higher-epoch"),
+        pytest.param((ALIVE, 2, 0), (DEAD, 1, 9), ALIVE, id="death-in-a-lower-epoch"),
+        pytest.param((LEFT, 1, 3), (SUSPECT, 1, 3), LEFT, id="left-is-not-suspected"),
+        pytest.param((LEFT, 1, 3), (ALIVE, 1, 4), ALIVE, id="rejoin-after-leave"),
     ],
 )
-def test_the_newer_version_holds_and_at_one_version_the_worse_state(
+def test_the_higher_version_wins_and_then_the_worse_state(
     first: tuple[GossipState.ValueType, int, int],
     second: tuple[GossipState.ValueType, int, int],
     state: GossipState.ValueType,
@@ -62,11 +62,11 @@ def test_the_newer_version_holds_and_at_one_version_the_worse_state(
         max_size=5,
     )
 )
-def test_in_every_order_of_arrival_the_same_is_believed(
-    rumours: list[tuple[GossipState.ValueType, int, int]],
+def test_the_final_state_is_independent_of_message_order(
+    updates: list[tuple[GossipState.ValueType, int, int]],
 ) -> None:
     ends = set()
-    for order in itertools.islice(itertools.permutations(rumours), 24):
+    for order in itertools.islice(itertools.permutations(updates), 24):
         gossip = node("a", "b", "x")
         for state, epoch, incarnation in order:
             gossip.receive(packet(told(state, "x", epoch, incarnation)), 1.0)
@@ -75,7 +75,7 @@ def test_in_every_order_of_arrival_the_same_is_believed(
 
 
 @pytest.mark.parametrize("state", [SUSPECT, DEAD, LEFT])
-def test_who_hears_of_its_own_end_refutes_it_with_a_larger_incarnation(
+def test_a_node_refutes_updates_about_itself_with_a_higher_incarnation(
     state: GossipState.ValueType,
 ) -> None:
     gossip = node("a", "b")
@@ -85,13 +85,13 @@ def test_who_hears_of_its_own_end_refutes_it_with_a_larger_incarnation(
     assert told(ALIVE, "me", 5, 8) in [r for p in run(gossip, 1.0, 2.0) for r in p.rumours]
 
 
-def test_an_outdated_rumour_about_oneself_is_not_worth_an_answer() -> None:
+def test_a_stale_update_about_the_local_node_is_not_refuted() -> None:
     gossip = node("a", "b")
     gossip.receive(packet(told(DEAD, "me", 4, 99)), 1.0)
     assert (gossip.me.epoch, gossip.me.incarnation) == (5, 0)
 
 
-def test_who_is_known_from_a_later_life_begins_one_later_still() -> None:
+def test_a_node_raises_its_epoch_above_one_that_peers_know() -> None:
     gossip = node("a")
     gossip.put(entry("t"), 0.0)
     gossip.receive(packet(told(ALIVE, "me", 9, 2)), 1.0)
@@ -99,7 +99,7 @@ def test_who_is_known_from_a_later_life_begins_one_later_still() -> None:
     assert [e.version.epoch for e in gossip.endpoints()] == [10]
 
 
-def test_who_leaves_does_not_refute_and_is_known_to_have_left() -> None:
+def test_a_leaving_node_does_not_refute_and_is_marked_as_left() -> None:
     gossip, other = node("a"), node("me", me="a")
     other.receive(packet(told(ALIVE, "me", 5, 0), sender="me"), 0.0)
     gossip.leave(1.0)
@@ -129,7 +129,7 @@ def test_a_suspicion_that_others_confirm_ends_early_and_certain() -> None:
     assert MemberDead("x", certain=True) in gossip.events()
 
 
-def test_others_that_were_refused_do_not_hurry_who_was_not() -> None:
+def test_refusals_seen_only_by_peers_do_not_shorten_a_suspicion() -> None:
     gossip = node(*"abcdefghij", "x")
     suspect(gossip, "x", *"abcdef", refused=True)
     gossip.tick(1.0)
@@ -137,7 +137,7 @@ def test_others_that_were_refused_do_not_hurry_who_was_not() -> None:
     assert state_of(gossip, "x") == SUSPECT
 
 
-def test_a_death_that_nobody_confirms_is_told_to_nobody() -> None:
+def test_an_unconfirmed_death_is_not_broadcast() -> None:
     gossip = node(*"abcdefghij", "x")
     suspect(gossip, "x", "a")
     end = 1.0 + 6 * DEFAULT.suspicion_min_s(gossip.alive)
@@ -146,7 +146,7 @@ def test_a_death_that_nobody_confirms_is_told_to_nobody() -> None:
     assert DEAD not in {rumour.state for sent in packets for rumour in sent.rumours}
 
 
-def test_when_many_vanish_at_once_their_deaths_are_uncertain() -> None:
+def test_deaths_in_a_mass_failure_are_uncertain() -> None:
     gossip = node(*"abcdefghij")
     for name in "fghij":
         suspect(gossip, name, "a", "b", "c")
@@ -165,14 +165,14 @@ def uncertainly_dead() -> Gossip:
     return gossip
 
 
-def test_who_was_uncertainly_dead_is_back_with_its_first_word_and_all_it_owns() -> None:
+def test_one_message_revives_an_uncertainly_dead_member_and_its_endpoints() -> None:
     gossip = uncertainly_dead()
     gossip.receive(packet(sender="x"), 20.0)
     assert MemberBack(said("x")) in gossip.events()
     assert [e.task_id for e in gossip.endpoints()] == ["t"]
 
 
-def test_who_is_certainly_dead_has_to_refute_it() -> None:
+def test_a_certain_death_requires_a_refutation() -> None:
     gossip = uncertainly_dead()
     gossip.receive(packet(told(DEAD, "x")), 19.0)
     gossip.receive(packet(sender="x"), 20.0)
@@ -181,13 +181,13 @@ def test_who_is_certainly_dead_has_to_refute_it() -> None:
     assert state_of(gossip, "x") == ALIVE
 
 
-def test_a_death_in_somebodys_table_is_doubted_before_it_is_believed() -> None:
+def test_a_death_from_a_state_sync_is_treated_as_a_suspicion() -> None:
     gossip = node("a", "b", "c", "x")
     gossip.receive(GossipPacket(sender_id="a", pulled=True, rumours=[told(DEAD, "x")]), 1.0)
     assert state_of(gossip, "x") == SUSPECT
 
 
-def test_who_slept_does_not_bury_anybody_before_it_has_read_its_mail() -> None:
+def test_a_paused_node_reads_messages_before_expiring_suspicions() -> None:
     gossip = node("a", "b", "c", "x")
     suspect(gossip, "x", "a", "b", "c")
     gossip.outbox()
@@ -198,7 +198,7 @@ def test_who_slept_does_not_bury_anybody_before_it_has_read_its_mail() -> None:
     assert state_of(gossip, "x") == ALIVE
 
 
-def test_who_was_removed_is_not_believed_again() -> None:
+def test_a_removed_node_cannot_rejoin() -> None:
     gossip = node("a", "x")
     gossip.forget("x", 1.0)
     gossip.receive(packet(told(ALIVE, "x", 7, 7)), 2.0)
@@ -206,7 +206,7 @@ def test_who_was_removed_is_not_believed_again() -> None:
     assert gossip.alive == 2
 
 
-def test_who_was_removed_is_not_heard_and_what_it_owned_is_gone_for_good() -> None:
+def test_messages_and_endpoints_of_a_removed_node_are_ignored() -> None:
     gossip = node("a", "x")
     gossip.receive(GossipPacket(sender_id="x", endpoints=[entry("t", "x")]), 0.5)
     gossip.forget("x", 1.0)
@@ -228,7 +228,7 @@ def test_who_was_removed_is_not_heard_and_what_it_owned_is_gone_for_good() -> No
     assert gossip.table_hash == hash_before
 
 
-def test_the_digest_is_the_same_however_the_members_were_met() -> None:
+def test_the_digest_is_independent_of_how_members_were_learned() -> None:
     one, two = node("a", "b", "x"), node("x")
     two.receive(packet(told(ALIVE, "b"), told(ALIVE, "a")), 1.0)
     assert one.members_hash == two.members_hash
@@ -240,7 +240,7 @@ def test_the_digest_is_the_same_however_the_members_were_met() -> None:
     assert one.members_hash == two.members_hash
 
 
-def test_an_equal_digest_costs_no_answer() -> None:
+def test_an_equal_digest_gets_no_response() -> None:
     one, two = node("b", me="a"), node("a", me="b")
     for gossip in (one, two):
         gossip.receive(packet(told(ALIVE, "a", 5), told(ALIVE, "b", 5), sender="c"), 0.0)

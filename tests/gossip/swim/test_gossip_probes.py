@@ -1,4 +1,4 @@
-"""Everybody is asked in turn, others help, and who asks is honest about its own health."""
+"""Round-robin probing, indirect probes, and the local health score."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ INTERVAL_S = DEFAULT.probe_interval_s
 
 
 def next_pings(gossip: Gossip, now: float) -> tuple[float, list[tuple[str, GossipPacket]]]:
-    """Let time pass until it pings; return when, and to whom."""
+    """Advance time until the node pings; return that time and the pings with their targets."""
     for _ in range(100):
         now = max(now, gossip.wake_at)
         gossip.tick(now)
@@ -41,7 +41,7 @@ def ack(gossip: Gossip, number: int, now: float) -> None:
 
 
 @given(st.integers(2, 12), st.integers(0, 10**6))
-def test_in_every_round_each_member_is_asked_once(size: int, seed: int) -> None:
+def test_each_member_is_probed_once_per_round(size: int, seed: int) -> None:
     names = [f"n{number}" for number in range(size)]
     gossip = node(*names, seed=seed)
     asked, now = [], 0.0
@@ -54,7 +54,7 @@ def test_in_every_round_each_member_is_asked_once(size: int, seed: int) -> None:
         assert sorted(asked[start : start + size]) == sorted(names)
 
 
-def test_a_newcomer_is_asked_within_the_round_it_comes_in() -> None:
+def test_a_new_member_is_probed_in_the_current_round() -> None:
     gossip = node(*(f"n{number}" for number in range(10)))
     now, pings = next_pings(gossip, 0.0)
     ack(gossip, pings[0][1].ping.number, now)
@@ -68,14 +68,14 @@ def test_a_newcomer_is_asked_within_the_round_it_comes_in() -> None:
 
 
 def unanswered(*known: str) -> tuple[Gossip, float, GossipPacket, str]:
-    """Return a node whose ping was not answered in time, and what it asked then."""
+    """Return a node whose ping has timed out, the ping's send time, the ping and its target."""
     gossip = node(*known)
     now, [(target, ping)] = next_pings(gossip, 0.0)
     gossip.tick(now + DEFAULT.ack_timeout_s)
     return gossip, now, ping, target
 
 
-def test_without_an_ack_three_others_are_asked_and_a_stream_is_tried() -> None:
+def test_an_ack_timeout_starts_three_indirect_probes_and_a_tcp_ping() -> None:
     gossip, _, ping, target = unanswered(*"abcdef")
     outbox = gossip.outbox()
     helpers = [d.address for d in outbox.datagrams if d.packet.HasField("ping_request")]
@@ -86,14 +86,14 @@ def test_without_an_ack_three_others_are_asked_and_a_stream_is_tried() -> None:
     ]
 
 
-def test_an_ack_from_anybody_ends_the_probe_well() -> None:
+def test_an_ack_by_any_path_completes_the_probe() -> None:
     gossip, began, ping, target = unanswered(*"abcdef")
     ack(gossip, ping.ping.number, began + 0.4)
     gossip.tick(began + INTERVAL_S)
     assert state_of(gossip, target) == GOSSIP_STATE_ALIVE
 
 
-def test_an_ack_on_the_stream_does_too() -> None:
+def test_an_ack_over_tcp_completes_the_probe() -> None:
     gossip, began, ping, target = unanswered(*"abcdef")
     frame = GossipFrame(sender=said(target), ack=GossipAck(number=ping.ping.number))
     assert list(gossip.receive_stream(frame, began + 0.4)) == []
@@ -101,7 +101,7 @@ def test_an_ack_on_the_stream_does_too() -> None:
     assert state_of(gossip, target) == GOSSIP_STATE_ALIVE
 
 
-def test_nobody_answering_makes_a_suspect_and_missing_nacks_count_against_us() -> None:
+def test_a_failed_probe_suspects_the_target_and_missing_nacks_degrade_local_health() -> None:
     gossip, began, ping, target = unanswered(*"abcdef")
     helpers = [d.address for d in gossip.outbox().datagrams if d.packet.HasField("ping_request")]
     nack = GossipNack(number=ping.ping.number)
@@ -130,7 +130,7 @@ def refused_by(source: str, target: str) -> GossipPacket:
 
 
 @pytest.mark.parametrize("late_s", [-0.2, 0.9], ids=["within-the-probe", "when-it-is-over"])
-def test_who_is_refused_says_so_and_with_two_others_declares_death_soon(late_s: float) -> None:
+def test_a_refusal_is_broadcast_and_two_more_shorten_the_suspicion(late_s: float) -> None:
     gossip, target, began = refused_probe(late_s)
     told_on = told(GOSSIP_STATE_SUSPECT, target, source="me", refused=True)
     sent = run(gossip, began, began + 1.2)
@@ -143,7 +143,7 @@ def test_who_is_refused_says_so_and_with_two_others_declares_death_soon(late_s: 
     assert state_of(gossip, target) == GOSSIP_STATE_DEAD
 
 
-def test_who_answers_after_a_refusal_is_not_suspected() -> None:
+def test_an_ack_after_a_refusal_prevents_suspicion() -> None:
     gossip, began, ping, target = unanswered(*"abcdef")
     [stream] = gossip.outbox().streams
     gossip.refused(stream.frame, began + 0.3)
@@ -153,7 +153,7 @@ def test_who_answers_after_a_refusal_is_not_suspected() -> None:
     assert state_of(gossip, target) == GOSSIP_STATE_ALIVE
 
 
-def test_a_refusal_of_an_earlier_life_says_nothing_of_a_later_one() -> None:
+def test_a_refusal_does_not_apply_to_a_later_epoch() -> None:
     gossip, began, _, target = unanswered(*"abcdef")
     [stream] = gossip.outbox().streams
     gossip.tick(began + INTERVAL_S)
@@ -164,7 +164,7 @@ def test_a_refusal_of_an_earlier_life_says_nothing_of_a_later_one() -> None:
     assert not any(rumour.refused for rumour in record)
 
 
-def test_who_slept_through_a_probe_blames_nobody() -> None:
+def test_a_probe_missed_during_a_local_pause_causes_no_suspicion() -> None:
     gossip = node(*"abcdef")
     now, [(target, _)] = next_pings(gossip, 0.0)
     gossip.tick(now + 10)
@@ -192,13 +192,13 @@ def relayed() -> tuple[Gossip, int]:
     return gossip, sent.packet.ping.number
 
 
-def test_a_helper_passes_the_ack_on() -> None:
+def test_an_indirect_prober_forwards_the_ack() -> None:
     gossip, number = relayed()
     ack(gossip, number, 0.1)
     assert [(d.address, d.packet.ack.number) for d in gossip.outbox().datagrams] == [("a", 77)]
 
 
-def test_a_helper_without_an_answer_says_so_in_time() -> None:
+def test_an_indirect_prober_sends_a_nack_in_time() -> None:
     gossip, number = relayed()
     gossip.tick(DEFAULT.ack_timeout_s * DEFAULT.nack_fraction)
     nacks = [d for d in gossip.outbox().datagrams if d.packet.HasField("nack")]
@@ -207,9 +207,9 @@ def test_a_helper_without_an_answer_says_so_in_time() -> None:
     assert not gossip.outbox().datagrams
 
 
-def test_a_ping_for_who_had_our_address_before_is_not_answered() -> None:
+def test_a_ping_for_a_previous_node_at_this_address_is_ignored() -> None:
     gossip = node("a")
-    for target, answers in (("somebody", 0), ("me", 1)):
+    for target, answers in (("other", 0), ("me", 1)):
         ping = GossipPing(number=1, target=fingerprint.of_node(target))
         gossip.receive(GossipPacket(sender_id="a", ping=ping), 0.0)
         frame = GossipFrame(sender=said("a"), ping=ping)
@@ -217,7 +217,7 @@ def test_a_ping_for_who_had_our_address_before_is_not_answered() -> None:
         assert len(gossip.outbox().datagrams) == answers
 
 
-def test_a_suspect_learns_of_it_with_the_next_packet() -> None:
+def test_a_suspect_is_notified_in_the_next_ack() -> None:
     gossip = node("a", "b", "c")
     gossip.receive(packet(told(GOSSIP_STATE_SUSPECT, "a", source="b"), sender="b"), 0.0)
     ping = GossipPing(number=1, target=fingerprint.of_node("me"))

@@ -1,4 +1,4 @@
-"""What is told first, how often, and how much may wait."""
+"""The priority, retransmit limits and bounds of the broadcast queue."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ def drain(rumours: Rumours[GossipEndpoint], sends: int) -> list[str]:
 @pytest.mark.parametrize(
     ("count", "each"), [pytest.param(6, 16, id="few"), pytest.param(7, 3, id="many")]
 )
-def test_a_few_are_sent_in_full_and_many_three_times(count: int, each: int) -> None:
+def test_the_retransmit_limit_drops_to_three_in_a_burst(count: int, each: int) -> None:
     taken = drain(queue(count), 16)
     assert {taken.count(f"t{number}") for number in range(count)} == {each}
 
 
-def test_news_of_a_subject_replace_what_was_said_before() -> None:
+def test_a_new_message_replaces_the_one_with_the_same_subject() -> None:
     rumours = queue(1)
     rumours.take(1000, 16)
     rumours.add(0, entry("newer"))
     assert drain(rumours, 16) == ["newer"] * 16
 
 
-def test_the_least_told_go_first_and_among_those_the_newest() -> None:
+def test_the_least_transmitted_go_first_and_then_the_newest() -> None:
     rumours = queue(2)
     room = entry("t0").ByteSize() + 2
     assert [rumours.take(room, 16)[0][0].task_id for _ in range(4)] == ["t1", "t0", "t1", "t0"]
@@ -57,7 +57,7 @@ def test_the_queue_never_grows_beyond_its_bound(count: int, most: int) -> None:
 
 
 @given(st.integers(0, 1343))
-def test_what_is_taken_fits_into_the_space(space: int) -> None:
+def test_taken_messages_fit_in_the_given_space(space: int) -> None:
     taken, used = queue(100).take(space, 4)
     with_them = GossipPacket(endpoints=taken)
     assert with_them.ByteSize() == used <= space
@@ -75,7 +75,7 @@ def test_no_packet_is_larger_than_the_smallest_mtu_allows() -> None:
     assert any(sent.endpoints for sent in packets)
 
 
-def test_the_work_and_the_bytes_of_a_second_are_bounded_however_much_is_told() -> None:
+def test_the_packet_rate_is_bounded_regardless_of_the_number_of_updates() -> None:
     gossip = node(*(f"n{number}" for number in range(20)))
     for number in range(5000):
         gossip.put(entry(f"t{number}"), 0.0)

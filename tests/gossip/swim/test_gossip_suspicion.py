@@ -1,4 +1,4 @@
-"""How long a member may be silent, and how a node's own health slows it down."""
+"""Suspicion timeouts and the local health multiplier."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ BOUNDS = Bounds(refused_s=2.0, silent_s=6.0, high_s=12.0)
 
 
 def suspicion_of(*sources: str, needed: int = 2, refused: str = "") -> Suspicion:
-    """Return what `me` suspects since second 100, by whom; those in `refused` were."""
+    """Return a suspicion started at time 100 with these sources; those in `refused` were
+    refused.
+    """
     suspicion = Suspicion("me", 100.0, BOUNDS, needed)
     for source in sources:
         suspicion.confirm(source, refused=source in refused.split())
@@ -27,10 +29,10 @@ def suspicion_of(*sources: str, needed: int = 2, refused: str = "") -> Suspicion
 @pytest.mark.parametrize(
     ("confirmed", "needed", "expected_s"),
     [
-        pytest.param(0, 2, 12.0, id="nobody-confirms"),
+        pytest.param(0, 2, 12.0, id="unconfirmed"),
         pytest.param(1, 2, 12 - 10 * math.log(2) / math.log(3), id="one-of-two"),
         pytest.param(2, 2, 2.0, id="both"),
-        pytest.param(0, 0, 2.0, id="nobody-could"),
+        pytest.param(0, 0, 2.0, id="none-needed"),
         pytest.param(5, 2, 2.0, id="more-than-needed"),
     ],
 )
@@ -44,12 +46,12 @@ SAID = st.tuples(st.sampled_from(["me", *"abcdef"]), st.booleans())
 
 
 @given(st.lists(SAID, max_size=12), st.integers(0, 4))
-def test_a_deadline_only_ever_comes_nearer_and_only_with_news(
-    said: list[tuple[str, bool]], needed: int
+def test_the_deadline_only_moves_earlier_and_only_on_new_confirmations(
+    reports: list[tuple[str, bool]], needed: int
 ) -> None:
     suspicion = suspicion_of(needed=needed)
     before = suspicion.deadline
-    for source, refused in said:
+    for source, refused in reports:
         is_news = suspicion.confirm(source, refused=refused)
         assert suspicion.deadline <= before
         assert is_news or suspicion.deadline == before
@@ -58,21 +60,21 @@ def test_a_deadline_only_ever_comes_nearer_and_only_with_news(
 
 
 @given(st.lists(SAID, max_size=12), st.integers(0, 4))
-def test_no_order_of_what_others_say_hurries_who_was_not_refused_itself(
-    said: list[tuple[str, bool]], needed: int
+def test_the_short_timeout_requires_a_local_refusal(
+    reports: list[tuple[str, bool]], needed: int
 ) -> None:
     suspicion = suspicion_of(needed=needed)
-    for source, refused in said:
+    for source, refused in reports:
         suspicion.confirm(source, refused=refused and source != "me")
     assert suspicion.deadline >= 106.0
 
 
 @given(st.lists(SAID, max_size=12), st.integers(1, 4), st.sampled_from("abcdef"))
-def test_no_single_member_hurries_anybody_with_its_refusals(
-    said: list[tuple[str, bool]], needed: int, confused: str
+def test_refusals_from_a_single_member_never_shorten_the_timeout(
+    reports: list[tuple[str, bool]], needed: int, confused: str
 ) -> None:
     suspicion = suspicion_of(needed=needed)
-    for source, _ in said:
+    for source, _ in reports:
         suspicion.confirm(source, refused=source == confused)
     assert suspicion.deadline >= 106.0
 
@@ -95,21 +97,21 @@ def test_enough_refusals_make_a_suspicion_short(sources: str, refused: str, last
     assert suspicion.deadline == 100 + lasts_s
 
 
-def test_of_two_nodes_the_other_is_soon_dead_when_it_refuses_and_nobody_could_confirm() -> None:
+def test_with_two_nodes_a_local_refusal_is_enough() -> None:
     assert suspicion_of("me", needed=0).deadline == 106.0
     assert suspicion_of("me", needed=0, refused="me").deadline == 102.0
 
 
-def test_one_member_confirms_once_however_often_it_says_so() -> None:
+def test_repeated_confirmations_from_one_member_count_once() -> None:
     suspicion = suspicion_of("a")
     assert [suspicion.confirm(source) for source in "abbac"] == [False, True, False, False, True]
     assert suspicion.confirmed
 
 
-def test_a_refusal_is_news_also_of_who_has_confirmed_before() -> None:
+def test_a_refusal_counts_even_after_a_confirmation_from_the_same_member() -> None:
     suspicion = suspicion_of("a", "b", "c")
-    said = [suspicion.confirm(source, refused=True) for source in ("a", "a", "b", "c", "d", "me")]
-    assert said == [True, False, True, True, False, True]
+    is_new = [suspicion.confirm(source, refused=True) for source in ("a", "a", "b", "c", "d", "me")]
+    assert is_new == [True, False, True, True, False, True]
 
 
 @pytest.mark.parametrize(
@@ -134,29 +136,31 @@ def test_the_shortest_suspicion_grows_with_the_logarithm(
         pytest.param(DEFAULT, 1000, Bounds(6.0, 6.0, 36.0), id="a-thousand"),
         pytest.param(LAN, 10, Bounds(4.0, 6.0, 24.0), id="lan"),
         pytest.param(WAN, 10, Bounds(18.0, 18.0, 108.0), id="wan"),
-        pytest.param(replace(DEFAULT, stillness_s=20.0), 3, Bounds(2.0, 20.0, 20.0), id="patient"),
+        pytest.param(
+            replace(DEFAULT, stillness_s=20.0), 3, Bounds(2.0, 20.0, 20.0), id="long-pause"
+        ),
     ],
 )
-def test_the_silent_have_the_time_to_wake_up(profile: Profile, alive: int, bounds: Bounds) -> None:
+def test_suspicion_timeouts_by_profile_and_size(
+    profile: Profile, alive: int, bounds: Bounds
+) -> None:
     assert profile.suspicion_bounds(alive) == bounds
 
 
 @pytest.mark.parametrize(("alive", "sends"), [(1, 4), (10, 8), (99, 8), (100, 12), (1000, 16)])
-def test_a_rumour_is_sent_four_times_the_rounded_logarithm(alive: int, sends: int) -> None:
+def test_the_retransmit_limit_is_four_times_the_rounded_logarithm(alive: int, sends: int) -> None:
     assert DEFAULT.sends(alive) == sends
 
 
 @pytest.mark.parametrize(
     ("asked", "nacks", "score"),
     [
-        pytest.param(3, 3, 0, id="all-helpers-say-that-they-have-no-answer-either"),
-        pytest.param(3, 1, 2, id="two-of-them-are-silent"),
-        pytest.param(0, 0, 1, id="there-was-nobody-to-ask"),
+        pytest.param(3, 3, 0, id="all-nacks"),
+        pytest.param(3, 1, 2, id="two-nacks-missing"),
+        pytest.param(0, 0, 1, id="no-indirect-probes"),
     ],
 )
-def test_a_failed_probe_points_at_us_for_each_missing_nack(
-    asked: int, nacks: int, score: int
-) -> None:
+def test_each_missing_nack_raises_the_health_score(asked: int, nacks: int, score: int) -> None:
     health = Health(7)
     health.probe_failed(asked, nacks)
     assert health.score == score

@@ -1,4 +1,4 @@
-"""Whatever order entries come in, tables with the same entries are the same."""
+"""The endpoint table converges regardless of the order of updates."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ def table(entries: list[GossipEndpoint]) -> Table:
 
 @given(st.lists(ENTRIES, max_size=8), st.randoms())
 def test_merging_is_commutative_associative_and_idempotent(
-    entries: list[GossipEndpoint], chance: random.Random
+    entries: list[GossipEndpoint], rng: random.Random
 ) -> None:
     again = entries + entries[: len(entries) // 2]
-    chance.shuffle(again)
+    rng.shuffle(again)
     one, two = table(entries), table(again)
     assert one.total == two.total
     assert [one.get(("net", t)) for t in ("t1", "t2", "t3")] == [
@@ -84,8 +84,8 @@ def test_a_version_never_goes_back(entries: list[GossipEndpoint]) -> None:
     [
         pytest.param((1, 2), (1, 3), "new", id="a-later-sequence"),
         pytest.param((1, 3), (1, 2), "old", id="an-earlier-sequence"),
-        pytest.param((1, 9), (2, 1), "new", id="a-later-life"),
-        pytest.param((2, 1), (1, 9), "old", id="an-earlier-life"),
+        pytest.param((1, 9), (2, 1), "new", id="a-later-epoch"),
+        pytest.param((2, 1), (1, 9), "old", id="an-earlier-epoch"),
     ],
 )
 def test_epoch_counts_before_sequence(
@@ -110,7 +110,7 @@ def shown(gossip: Gossip) -> list[str]:
     return sorted(endpoint.task_id for endpoint in gossip.endpoints())
 
 
-def test_a_death_hides_what_a_node_owns_and_its_return_shows_it_at_once() -> None:
+def test_a_death_hides_endpoints_and_recovery_shows_them_at_once() -> None:
     gossip = node("a", "b", "x")
     knows(gossip, entry("t", "x"), entry("u", "b"))
     before = gossip.table_hash
@@ -123,7 +123,7 @@ def test_a_death_hides_what_a_node_owns_and_its_return_shows_it_at_once() -> Non
     assert EndpointChanged(entry("t", "x")) in gossip.events()
 
 
-def test_an_endpoint_of_somebody_unknown_waits_for_its_owner() -> None:
+def test_an_endpoint_is_hidden_until_its_owner_is_known() -> None:
     gossip = node("a")
     knows(gossip, entry("t", "stranger"))
     assert shown(gossip) == []
@@ -131,7 +131,7 @@ def test_an_endpoint_of_somebody_unknown_waits_for_its_owner() -> None:
     assert shown(gossip) == ["t"]
 
 
-def test_what_changes_while_its_owner_is_away_is_right_when_it_is_back() -> None:
+def test_changes_to_hidden_endpoints_appear_when_the_owner_recovers() -> None:
     gossip = node("a", "x")
     knows(gossip, entry("t", "x"), entry("u", "x"))
     gossip.receive(packet(told(GOSSIP_STATE_DEAD, "x")), 1.0)
@@ -140,7 +140,7 @@ def test_what_changes_while_its_owner_is_away_is_right_when_it_is_back() -> None
     assert shown(gossip) == ["u", "v"]
 
 
-def test_a_tombstone_outlives_every_copy_of_what_it_buries() -> None:
+def test_a_tombstone_outlives_all_copies_of_its_endpoint() -> None:
     made = table([entry("t", "a"), entry("u", "b")])
     made.show("b")
     made.merge(entry("t", "a", sequence=2, removed=True), 0.0)
@@ -154,7 +154,7 @@ def test_a_tombstone_outlives_every_copy_of_what_it_buries() -> None:
     assert made.total == 0
 
 
-def test_what_was_hidden_for_long_is_not_taken_again_before_its_owner_is_up() -> None:
+def test_entries_of_an_expired_owner_are_rejected_until_it_is_up() -> None:
     made = table([entry("t", "a")])
     made.reap(DEFAULT.hidden_s + 1)
     assert not made.merge(entry("t", "a", sequence=2), 0.0)
@@ -172,14 +172,14 @@ def test_forgetting_a_node_drops_all_it_owns() -> None:
     assert gossip.table_hash == 0
 
 
-# --- what a node writes itself
+# --- local endpoints
 
 
 def written(gossip: Gossip) -> list[tuple[str, int, int]]:
     return sorted((e.task_id, e.version.epoch, e.version.sequence) for e in gossip.endpoints())
 
 
-def test_each_change_has_a_version_of_its_own_and_no_change_has_none() -> None:
+def test_only_real_changes_get_a_new_version() -> None:
     gossip = node("a")
     gossip.put(entry("t"), 0.0)
     gossip.put(entry("t"), 0.0)
@@ -191,7 +191,7 @@ def test_each_change_has_a_version_of_its_own_and_no_change_has_none() -> None:
     assert written(gossip) == [("t", 5, 4), ("u", 5, 2)]
 
 
-def test_what_an_earlier_life_put_stays_until_this_one_has_looked() -> None:
+def test_endpoints_of_an_earlier_epoch_stay_until_settle() -> None:
     gossip = node("a")
     knows(gossip, entry("kept", "me", 4, 1), entry("gone", "me", 4, 2))
     gossip.put(entry("kept"), 1.0)
@@ -200,7 +200,7 @@ def test_what_an_earlier_life_put_stays_until_this_one_has_looked() -> None:
     assert shown(gossip) == ["kept"]
 
 
-def test_what_is_told_in_our_name_later_is_set_right() -> None:
+def test_foreign_entries_in_the_local_nodes_name_are_overwritten() -> None:
     gossip = node("a")
     gossip.put(entry("t"), 0.0)
     gossip.settle(0.0)
@@ -208,7 +208,7 @@ def test_what_is_told_in_our_name_later_is_set_right() -> None:
     assert written(gossip) == [("t", 5, 10)]
 
 
-def test_nobody_writes_what_another_owns() -> None:
+def test_only_the_owner_can_remove_an_endpoint() -> None:
     gossip = node("a", "x")
     knows(gossip, entry("t", "x"))
     gossip.remove(("net", "t"), 1.0)
