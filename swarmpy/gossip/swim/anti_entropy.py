@@ -14,7 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarmpy.gossip.swim.context import PACKET_BYTES, Desk
-from swarmpy.gossip.swim.fingerprint import SHORT_MASK, Member
+from swarmpy.gossip.swim.fingerprint import SHORT_MASK
+from swarmpy.gossip.swim.member import Member
 from swarmpy.gossip.swim.membership import Roster
 from swarmpy.gossip.swim.streams import ENTRIES_MOST, Streams
 from swarmpy.gossip.swim.table import Recent, Table
