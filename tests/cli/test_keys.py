@@ -98,7 +98,7 @@ def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> Non
         (["backup", "{tmp}/b", "--passphrase"], "", "no passphrase of the backup was given"),
         (["restore", "{tmp}/b"], None, "No such file"),
         (["restore", "{tmp}"], None, "Is a directory"),
-        (["restore", "/etc/passwd"], None, "no backup"),
+        (["restore", "/etc/passwd"], None, "not a SwarmPy backup"),
     ],
     ids=["no directory", "short", "no passphrase", "no file", "a directory", "no backup"],
 )
@@ -117,7 +117,7 @@ def test_a_locked_manager_says_what_to_do(run: Run, control: FakeControl) -> Non
     said = run("node", "ls")
     assert said.exit_code == 1
     assert said.stderr.splitlines() == [
-        "error: this manager is locked: its keys are not open yet",
+        "error: this manager is locked",
         "hint: swarmpy unlock",
     ]
 
@@ -156,4 +156,4 @@ def test_another_machine_cannot_be_unlocked_from_here(
 def test_a_new_cluster_is_not_forced_where_no_manager_lives(run: Run, tmp_path: Path) -> None:
     said = run("init", "--force-new-cluster", "--state-dir", str(tmp_path / "none"))
     assert said.exit_code == 1
-    assert "no node lives in" in said.stderr
+    assert "no node found in" in said.stderr

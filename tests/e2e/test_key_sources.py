@@ -32,7 +32,7 @@ def test_a_passphrase_and_the_unlock_key_are_asked_for_in_turn(swarm: LoopbackSw
     swarm.start(1)
     assert "this node is locked" in swarm.swarmpy(1, "config", "ls", code=1).stderr
     wrong = swarm.swarmpy(1, "unlock", stdin="close sesame\n", code=1)
-    assert "not the one of this node" in wrong.stderr
+    assert "wrong key for this node" in wrong.stderr
     half = swarm.swarmpy(1, "unlock", stdin="open sesame\n", code=2)
     assert "no unlock key of the swarm was given" in half.stderr
     assert "this manager is locked" in swarm.swarmpy(1, "config", "ls", code=1).stderr
@@ -82,14 +82,14 @@ def test_a_credential_that_systemd_passes_opens_the_node(swarm: LoopbackSwarm) -
     swarm.until_answers(1)
     swarm.stop(1)
     (credentials / "swarmpy-key").write_bytes(bytes(64))
-    fails(swarm, "this key is not the one of this node")
+    fails(swarm, "wrong key for this node")
     swarm.environment.clear()
-    fails(swarm, "passed no credential swarmpy-key")
+    fails(swarm, "did not pass the credential swarmpy-key")
 
 
 def test_a_node_does_not_run_twice(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
-    fails(swarm, "runs")
+    fails(swarm, "is running")
     swarm.until_answers(1)
 
 

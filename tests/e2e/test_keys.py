@@ -105,7 +105,7 @@ def test_a_locked_manager_tells_so_and_opens_with_the_right_key_only(swarm: Loop
         assert "swarmpy unlock" in refused.stderr
     other = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
     wrong = swarm.swarmpy(1, "unlock", stdin=other + "\n", code=1)
-    assert "does not open this manager" in wrong.stderr
+    assert "wrong unlock key for this manager" in wrong.stderr
     typo = key[:-4] + ("aaaa" if key[-4:] != "aaaa" else "bbbb")
     swarm.swarmpy(1, "unlock", stdin=typo + "\n", code=2)
     assert "no unlock key" in swarm.swarmpy(1, "unlock", stdin="", code=2).stderr
@@ -160,10 +160,10 @@ def test_a_rotated_key_opens_all_but_who_was_down(swarm: LoopbackSwarm) -> None:
     until(lambda: unlock_key(swarm, 2) == new, 10, "the other manager has seen it")
     swarm.kill(2)
     swarm.start(2)
-    assert "does not open" in swarm.swarmpy(2, "unlock", stdin=old, code=1).stderr
+    assert "wrong unlock key" in swarm.swarmpy(2, "unlock", stdin=old, code=1).stderr
     swarm.swarmpy(2, "unlock", stdin=new)
     swarm.start(3)
-    assert "does not open" in swarm.swarmpy(3, "unlock", stdin=new, code=1).stderr
+    assert "wrong unlock key" in swarm.swarmpy(3, "unlock", stdin=new, code=1).stderr
     swarm.swarmpy(3, "unlock", stdin=old)
     swarm.until_ready(1, 3, 3)
     until(
@@ -191,11 +191,11 @@ def test_a_backup_becomes_the_same_swarm_in_an_empty_directory(swarm: LoopbackSw
     swarm.kill(1, 2, 3)
     restore = ("restore", str(file), *swarm.flags(4))
     other = RECOVERY_KEY.shown(RECOVERY_KEY.create(random.Random(1)))
-    assert "does not open" in swarm.swarmpy(4, *restore, stdin=other, code=1).stderr
+    assert "wrong recovery key" in swarm.swarmpy(4, *restore, stdin=other, code=1).stderr
     cut = swarm.root / "cut"
     cut.write_bytes(file.read_bytes()[:-1])
     damaged = swarm.swarmpy(4, "restore", str(cut), *swarm.flags(4), stdin=key, code=2)
-    assert "damaged or not complete" in damaged.stderr
+    assert "damaged or incomplete" in damaged.stderr
     assert not swarm.dir(4).exists()
     try:
         swarm.swarmpy(4, *restore, stdin=key)
@@ -227,7 +227,7 @@ def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> N
     swarm.stop(1)
     try:
         restore = ("restore", str(file), *swarm.flags(4))
-        assert "does not open" in swarm.swarmpy(4, *restore, stdin="close sesame", code=1).stderr
+        assert "wrong passphrase" in swarm.swarmpy(4, *restore, stdin="close sesame", code=1).stderr
         swarm.swarmpy(4, *restore, stdin="open sesame")
         assert objects(swarm, 4) == before
         assert unlock_key(swarm, 4) == key, "autolock is on, as it was"
@@ -250,16 +250,16 @@ def test_one_manager_goes_on_when_two_of_three_are_lost(
     assert places_of(CANARY, swarm.dir(4)) == [], "a worker's files are sealed too"
     key = unlock_key(swarm, 1) if autolock else ""
     force = ("init", "--force-new-cluster", "--state-dir", str(swarm.dir(1)))
-    assert "runs" in swarm.swarmpy(1, *force, stdin=key, code=1).stderr
+    assert "is running" in swarm.swarmpy(1, *force, stdin=key, code=1).stderr
     worker = ("init", "--force-new-cluster", "--state-dir", str(swarm.dir(4)))
     swarm.kill(1, 2, 3)
     if not autolock:
         swarm.stop(4)
-        assert "is no manager" in swarm.swarmpy(4, *worker, code=1).stderr
+        assert "is not a manager" in swarm.swarmpy(4, *worker, code=1).stderr
         swarm.start(4)
     if autolock:
         wrong = UNLOCK_KEY.shown(UNLOCK_KEY.create(random.Random(1)))
-        assert "does not open" in swarm.swarmpy(1, *force, stdin=wrong, code=1).stderr
+        assert "wrong unlock key" in swarm.swarmpy(1, *force, stdin=wrong, code=1).stderr
     said = swarm.swarmpy(1, *force, stdin=key)
     assert "the only one now" in said.stdout
     try:

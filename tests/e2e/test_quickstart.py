@@ -40,7 +40,7 @@ def end_of(process: subprocess.Popen[str], timeout_s: float) -> str:
 def assert_it_worked(printed: str, runtime: str) -> None:
     assert f"runtime   {runtime}" in printed
     assert re.search(r"^swarm +3 managers, 2 workers ready after [\d.]+ s$", printed, re.MULTILINE)
-    assert re.search(r"^answers +http://\S+ by 3 replicas$", printed, re.MULTILINE)
+    assert re.search(r"^serving +http://\S+ from 3 replicas$", printed, re.MULTILINE)
     [total] = re.findall(r"^total +([\d.]+) s$", printed, re.MULTILINE)
     assert float(total) <= READY_S
 
@@ -87,7 +87,7 @@ def test_a_signal_takes_it_all_down(number: signal.Signals) -> None:
     with quickstart(NO_ENGINE) as process:
         assert process.stdout is not None
         try:
-            while "Ctrl-C takes it all down" not in printed:
+            while "Press Ctrl-C to stop" not in printed:
                 assert time.monotonic() < deadline, printed
                 line = process.stdout.readline()
                 assert line, printed

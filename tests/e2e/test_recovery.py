@@ -60,7 +60,7 @@ def test_three_managers_and_a_worker_recover_after_100_days(swarm: LoopbackSwarm
     worker = on(swarm, 4, "start", "--timeout", "1s", code=5)
     assert "the node certificate expired" in worker.stderr
     first = on(swarm, 1, "start", "--timeout", "1s", code=5)
-    assert "1 of 3 managers answer" in first.stderr
+    assert "1 of 3 managers are reachable" in first.stderr
     for number in (2, 3, 1, 4):
         assert "the node is ready" in on(swarm, number, "start", *WAIT).stdout
 

@@ -236,7 +236,7 @@ def test_a_token_of_another_authority_is_refused_and_its_secret_is_not_shown(
     other = Authority.create("another", time.time()).digest
     secret = mint(token.role, other, token.token_id, token.secret)
     done = join(swarm, secret, outside)
-    assert_refused(done, 1, "for another swarm than the one that answers")
+    assert_refused(done, 1, "for a different swarm than the one at this address")
     shown = secret.rpartition("-")[2]
     assert shown not in done.stderr
     assert shown not in swarm.log_tail(1)
@@ -278,7 +278,7 @@ def test_a_second_init_changes_nothing(swarm: LocalSwarm) -> None:
     before = swarm.objects()
     state_dir = swarm.nodes[0].state_dir
     done = swarm.run("init", "--state-dir", str(state_dir), *swarm.flags(1))
-    assert_refused(done, 1, "is in a swarm already", "swarmpy leave")
+    assert_refused(done, 1, "is already in a swarm", "swarmpy leave")
     assert swarm.objects() == before
 
 
@@ -306,7 +306,7 @@ def test_init_on_a_full_disk_leaves_nothing(small_disk: Path) -> None:
         "init", "--state-dir", str(state_dir), "--advertise-addr", "127.0.74.3",
         "--listen-addr", "127.0.74.3",
     )  # fmt: skip
-    assert_refused(done, 1, "No space left on device", "make room")
+    assert_refused(done, 1, "No space left on device", "free some disk space")
     assert not state_dir.exists()
 
 

@@ -54,7 +54,7 @@ def test_init_a_second_time_changes_nothing(cluster: Cluster) -> None:
         "--advertise-addr", cluster.hosts[0].address, check=False,
     )  # fmt: skip
     assert done.returncode == 1
-    assert "is in a swarm already" in done.stderr
+    assert "is already in a swarm" in done.stderr
 
 
 def test_a_stack_answers_on_every_host_from_every_replica(cluster: Cluster) -> None:

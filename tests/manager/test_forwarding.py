@@ -94,7 +94,7 @@ async def test_without_a_leader_the_call_fails_in_the_end_and_counts_who_answers
     async with two_managers(settings) as managers, managers.channel("m2") as channel:
         managers.quorum.lead(None)
         managers.quorum.unreachable = {"m1"}
-        with pytest.raises(NoLeader, match="1 of 2 managers answer"), errors_from_the_wire():
+        with pytest.raises(NoLeader, match="1 of 2 managers are reachable"), errors_from_the_wire():
             await control(channel).ListNodes(ListNodesRequest())
 
 

@@ -82,7 +82,7 @@ async def test_a_token_buys_a_certificate() -> None:
     ("identity", "token_swarm", "ahead_ms", "error", "message"),
     [
         pytest.param(
-            node("m"), "cluster2", 0, TokenRefused, "another swarm", id="token of another swarm"
+            node("m"), "cluster2", 0, TokenRefused, "different swarm", id="token of another swarm"
         ),
         pytest.param(
             node("w", NODE_ROLE_WORKER), "cluster1", 0, PermissionDenied, "worker", id="worker"
@@ -92,11 +92,11 @@ async def test_a_token_buys_a_certificate() -> None:
             "cluster1",
             0,
             PermissionDenied,
-            "without being of it",
+            "not signed by the cluster CA",
             id="impostor",
         ),
         pytest.param(
-            node("m"), "cluster1", 10**8, InvalidInput, "here it is", id="clock a day ahead"
+            node("m"), "cluster1", 10**8, InvalidInput, "host's time is", id="clock a day ahead"
         ),
     ],
 )
@@ -158,5 +158,5 @@ async def test_a_manager_that_dies_meanwhile_is_unavailable() -> None:
 
 
 async def test_a_token_that_is_none_is_refused_before_anybody_is_asked() -> None:
-    with pytest.raises(TokenRefused, match="lacks SWMPY-1"):
+    with pytest.raises(TokenRefused, match="must start with SWMPY-1"):
         await join("192.0.2.1:4242", "hello", CSR, now_ms())

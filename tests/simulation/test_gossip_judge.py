@@ -54,4 +54,4 @@ def test_a_table_that_takes_what_came_last(monkeypatch: pytest.MonkeyPatch) -> N
 
     monkeypatch.setattr(table, "_is_older", never)
     monkeypatch.setattr(Entry, "__init__", as_it_comes)
-    no_seed_holds_them_all("went back")
+    no_seed_holds_them_all("back to version")

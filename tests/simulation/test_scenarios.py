@@ -168,7 +168,7 @@ def test_a_manager_that_has_just_started_says_that_nobody_leads() -> None:
             await swarm.crash(name)
         swarm.restart("m1")
         await swarm.run_for(1)
-        with pytest.raises(NoLeader, match="1 of 3 managers answer"):
+        with pytest.raises(NoLeader, match="1 of 3 managers are reachable"):
             await create(swarm, 1)
         swarm.restart("m2")
         await create(swarm, 1)

@@ -77,12 +77,12 @@ async def test_a_url_is_explained_by_the_table_that_routers_have() -> None:
     ("given", "fault"),
     [
         (secret("other.example"), "has a certificate for other.example, not for shop.example"),
-        (secret(key_of="a.example"), "tls.key is not the key of the certificate"),
-        (secret(now_s=EPOCH_S - 7200), "the certificate in tls.crt ended on"),
+        (secret(key_of="a.example"), "tls.key does not match the certificate"),
+        (secret(now_s=EPOCH_S - 7200), "the certificate in tls.crt expired on"),
         (SecretSpec(name="shop_cert", data=b"x"), "has no keys tls.crt and tls.key"),
         (
             SecretSpec(name="shop_cert", entries={"tls.crt": b"x", "tls.key": b"y"}),
-            "tls.crt holds no certificate",
+            "tls.crt contains no certificate",
         ),
     ],
     ids=["other host", "other key", "over", "no keys", "no PEM"],
@@ -120,5 +120,5 @@ async def test_the_swarm_signs_for_a_host_and_renews_in_time() -> None:
 
 def test_no_host_is_signed_for_that_nodes_are_known_by() -> None:
     for host in ("manager.swarmpy", "x.node.swarmpy", "swarmpy"):
-        with pytest.raises(InvalidInput, match="a name of the swarm's own nodes"):
+        with pytest.raises(InvalidInput, match="reserved for the swarm's nodes"):
             AUTHORITY.sign_host(host, ttl_s=60, now_s=EPOCH_S)
