@@ -98,7 +98,7 @@ def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> Non
         (["backup", "{tmp}/b", "--passphrase"], "", "no backup passphrase was given"),
         (["restore", "{tmp}/b"], None, "No such file"),
         (["restore", "{tmp}"], None, "Is a directory"),
-        (["restore", "/etc/passwd"], None, "no backup"),
+        (["restore", "/etc/passwd"], None, "not a SwarmPy backup"),
     ],
     ids=["no directory", "short", "no passphrase", "no file", "a directory", "no backup"],
 )
@@ -117,7 +117,7 @@ def test_a_locked_manager_error_suggests_unlock(run: Run, control: FakeControl) 
     result = run("node", "ls")
     assert result.exit_code == 1
     assert result.stderr.splitlines() == [
-        "error: this manager is locked: its keys are not open yet",
+        "error: this manager is locked",
         "hint: swarmpy unlock",
     ]
 
@@ -152,4 +152,4 @@ def test_a_remote_node_cannot_be_unlocked(run: Run, monkeypatch: pytest.MonkeyPa
 def test_force_new_cluster_requires_an_existing_node(run: Run, tmp_path: Path) -> None:
     result = run("init", "--force-new-cluster", "--state-dir", str(tmp_path / "none"))
     assert result.exit_code == 1
-    assert "no node lives in" in result.stderr
+    assert "no node found in" in result.stderr

@@ -77,12 +77,12 @@ async def test_a_url_is_explained_with_the_routers_table() -> None:
     ("given", "message"),
     [
         (secret("other.example"), "has a certificate for other.example, not for shop.example"),
-        (secret(key_of="a.example"), "tls.key is not the key of the certificate"),
-        (secret(now_s=EPOCH_S - 7200), "the certificate in tls.crt ended on"),
+        (secret(key_of="a.example"), "tls.key does not match the certificate"),
+        (secret(now_s=EPOCH_S - 7200), "the certificate in tls.crt expired on"),
         (SecretSpec(name="shop_cert", data=b"x"), "lacks the key tls.crt or tls.key"),
         (
             SecretSpec(name="shop_cert", entries={"tls.crt": b"x", "tls.key": b"y"}),
-            "tls.crt holds no certificate",
+            "tls.crt contains no certificate",
         ),
     ],
     ids=["other host", "other key", "expired", "no keys", "no PEM"],
@@ -118,5 +118,5 @@ async def test_the_cluster_ca_issues_and_renews_a_host_certificate() -> None:
 
 def test_host_certificates_are_not_issued_for_node_names() -> None:
     for host in ("manager.swarmpy", "x.node.swarmpy", "swarmpy"):
-        with pytest.raises(InvalidInput, match="a name of the swarm's own nodes"):
+        with pytest.raises(InvalidInput, match="reserved for the swarm's nodes"):
             AUTHORITY.sign_host(host, ttl_s=60, now_s=EPOCH_S)
