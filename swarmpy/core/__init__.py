@@ -1,1 +1,1 @@
-"""Every decision, as a pure function: (what is, what is wanted, now) -> actions."""
+"""Pure decision logic: (current state, desired state, now) -> actions."""

@@ -1,1 +1,1 @@
-"""What a swarm hands out once only: subnets, addresses and published ports."""
+"""Allocates cluster-wide unique resources: published ports, subnets, VXLAN ids and addresses."""

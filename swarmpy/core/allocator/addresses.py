@@ -1,4 +1,4 @@
-"""Gives each task an address in each of its networks; says of which network none is left."""
+"""IP address management: tracks the free and the used addresses of each subnet."""
 
 from __future__ import annotations
 
@@ -10,24 +10,27 @@ from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
 RESERVED = 2
-"""The last addresses of every subnet, which tasks never get: the gateway, which is the same on
-every node, and the broadcast address."""
+"""Addresses at the end of every subnet that tasks never get: the gateway, which is the same on
+every node, and the broadcast address.
+"""
 
 PREFIX_MAX = 29
 """The smallest subnet: 8 addresses, of which tasks get 5."""
 
 
 class FreeAddresses:
-    """The addresses of one subnet that no task has.
+    """The free addresses of one subnet.
 
-    They are given in turn after the highest one in use, and only then from the beginning:
-    what is just freed is not given to somebody else at once, while others may remember it.
+    Allocation continues after the highest address in use and then wraps around. A freed address is
+    therefore not reused immediately, while peers may still have it cached.
     """
 
     def __init__(
         self, subnet: str, taken: Iterable[str], kept: Iterable[str] = (), held: Iterable[int] = ()
     ) -> None:
-        """`kept` are given to nobody but who asks for them; `held` are taken, too."""
+        """`reserved` addresses are only allocated on request. `held` ones are taken, as
+        integers.
+        """
         self._subnet = ipaddress.IPv4Network(subnet)
         self._first = int(self._subnet.network_address) + 1
         self._last = int(self._subnet.broadcast_address) - RESERVED
@@ -39,11 +42,11 @@ class FreeAddresses:
 
     @property
     def size(self) -> int:
-        """How many addresses tasks can have in all."""
+        """The total number of addresses that tasks can use."""
         return self._last - self._first + 1
 
     def take(self) -> str | None:
-        """Return a free address in CIDR form, taken from now on; None when there is none."""
+        """Allocate a free address and return it in CIDR form, or None if there is none."""
         if self._left <= 0:
             return None
         address = max(self._next, self._first)
@@ -55,34 +58,32 @@ class FreeAddresses:
         return f"{ipaddress.IPv4Address(address)}/{self._subnet.prefixlen}"
 
     def why_not(self, address: str) -> str:
-        """Return why a task cannot have the address that it asks for; "" when it can."""
+        """Return why a requested address cannot be allocated, or "" if it can."""
         if not self._first <= _number(address) <= self._last:
-            return f"is none that tasks can have in {self._subnet}"
-        return "is taken" if _number(address) in self._taken else ""
+            return f"is not an assignable address in {self._subnet}"
+        return "is already in use" if _number(address) in self._taken else ""
 
     def take_this(self, address: str) -> str:
-        """Return it in CIDR form, taken from now on. To be called only when nothing speaks
-        against it.
-        """
+        """Allocate a specific address, which must be available, and return it in CIDR form."""
         assert not self.why_not(address)
         self._taken.add(_number(address))
         self._left -= _number(address) not in self._kept
         return f"{address}/{self._subnet.prefixlen}"
 
     def give_back(self, address: str) -> None:
-        """Let somebody else have what `take` returned."""
+        """Release an allocated address."""
         self._taken.discard(_number(address))
         self._left += _number(address) not in self._kept
 
 
 class HeldAddresses:
-    """What tasks have in each network: looked up once, then kept up to date change by change."""
+    """The addresses that tasks hold in each network: loaded once, then updated incrementally."""
 
     def __init__(self, holding: Callable[[str], Iterable[Task]]) -> None:
-        """`holding` returns the tasks with an address in the network of an id."""
+        """The callback returns the tasks that have an address in the network with a given id."""
         self._holding = holding
         self._numbers: dict[str, dict[tuple[str, str], int]] = {}
-        """Network id -> (task id, address) -> that as a number."""
+        """Network id -> (task id, address) -> the address as an integer."""
 
     def of(self, network_id: str) -> Iterable[int]:
         if network_id not in self._numbers:
@@ -92,7 +93,7 @@ class HeldAddresses:
         return self._numbers[network_id].values()
 
     def follow(self, old: Task | None, new: Task | None) -> None:
-        """Take in one change of a task; changes come in their order."""
+        """Apply one task change. Changes must arrive in order."""
         if old is not None:
             for held in held_addresses((old,)):
                 self._numbers.get(held.network_id, {}).pop((old.id, held.address), None)
@@ -103,7 +104,7 @@ class HeldAddresses:
 
 
 def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
-    """Yield the addresses of the tasks that have not ended."""
+    """Yield the addresses of the tasks that have not terminated."""
     for task in tasks:
         if task.addresses and is_live(task):
             yield from task.addresses[:]

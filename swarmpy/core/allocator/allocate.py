@@ -1,7 +1,7 @@
-"""The allocator's one decision: ports, then networks, then addresses of services and tasks.
+"""The allocator's entry point: ports, then networks, then service and task addresses.
 
-It is one decision because each part needs what the part before it has just handed out: a
-network and the first tasks in it are allocated in one transaction.
+This is a single decision because each stage needs the results of the previous one. A network and
+its first tasks are allocated in one transaction.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 
 @dataclass(frozen=True, slots=True)
 class Holdings:
-    """Everything that holds, or asks for, something of which there is only one."""
+    """All objects that hold or request an allocated resource."""
 
     services: Mapping[str, Service]
     networks: Mapping[str, Network]
     tasks: Iterable[Task]
     waiting: Iterable[Task]
-    """Those that are NEW."""
+    """The tasks in the NEW state."""
     held: HeldAddresses
     settled: Container[str] = ()
-    """Ids of services that are known to have all that they ask for."""
+    """Ids of services that are known to be fully allocated."""
     balancers: Sequence[LoadBalancer] = ()
     nodes: Iterable[Node] = ()
     pools: tuple[str, ...] = ()
@@ -45,10 +45,9 @@ class Holdings:
 
 
 def allocate(holdings: Holdings) -> Iterator[Action]:
-    """Yield what to hand out now; nothing of it twice, however early the reader stops.
+    """Yield the allocations to make now. Nothing is allocated twice, wherever the caller stops.
 
-    Events come again on every call while their cause lasts: the reader leaves out those
-    that were told.
+    Every call repeats an event while its cause persists, so the caller must drop duplicates.
     """
     services = holdings.services.values()
     asking = [row for key, row in holdings.services.items() if key not in holdings.settled]
@@ -80,6 +79,6 @@ def allocate(holdings: Holdings) -> Iterator[Action]:
 
 
 def _used_subnets(tasks: Iterable[Task]) -> set[str]:
-    """Return the subnets that tasks live in, also those of networks that are removed."""
+    """Return the subnets in which tasks have addresses, including those of removed networks."""
     one_of = {held.network_id: held.address for held in held_addresses(tasks)}
     return {str(IPv4Interface(address).network) for address in one_of.values()}

@@ -1,4 +1,4 @@
-"""Gives each load balancer an address on each of its networks, and its published ports."""
+"""Allocates each load balancer's published ports and its VIP on each of its networks."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, BalancedPort
 def allocate_balancers(
     balancers: Iterable[LoadBalancer], holders: Holders, networks: Networks, addresses: Addresses
 ) -> Iterator[Action]:
-    """Yield what to write for each load balancer that does not have what its spec asks for.
+    """Yield the updates for load balancers whose allocation does not match their spec.
 
-    What it can have it has at once: a port that somebody else publishes does not keep it from
-    its address. `holders` is told of each port.
+    Allocation may be partial: a port conflict does not block the address. Each allocated port is
+    added
+    to `holders`.
     """
     for row in balancers:
         by_address = row.spec.mode == ENDPOINT_MODE_VIRTUAL_ADDRESS and not row.spec.external_name
@@ -37,7 +38,7 @@ def allocate_balancers(
 
 
 def _ports(row: LoadBalancer, holders: Holders) -> tuple[tuple[BalancedPort, ...], str]:
-    """Return the ports of the spec, published as they can be, and why some are not."""
+    """Return the spec's ports with the allocations that succeeded, and the errors of the others."""
     before = {(port.protocol, port.port): port.published for port in row.ports if port.published}
     used = {(port.protocol, port.published) for port in row.spec.ports if port.published}
     ports: list[BalancedPort] = []
@@ -48,7 +49,7 @@ def _ports(row: LoadBalancer, holders: Holders) -> tuple[tuple[BalancedPort, ...
         port.CopyFrom(asked)
         key: Key = (asked.protocol, asked.published)
         if (owner := in_the_way(key, here, holders)) is not None:
-            errors.append(f"port {port_name(*key)} is published by {owner.called}")
+            errors.append(f"port {port_name(*key)} is already published by {owner.called}")
             port.published = 0
         elif asked.publish and not asked.published:
             had = before.get((asked.protocol, asked.port))
@@ -67,7 +68,7 @@ def _ports(row: LoadBalancer, holders: Holders) -> tuple[tuple[BalancedPort, ...
             there = here._replace(address=address)
             if (owner := in_the_way(key, there, holders)) is not None:
                 where = f"port {port_name(*key)} at {address}"
-                errors.append(f"{where} is published by {owner.called}")
+                errors.append(f"{where} is already published by {owner.called}")
                 continue
             port.addresses.append(address)
             holders.setdefault(key, []).append(there)

@@ -1,9 +1,8 @@
-"""Gives each service its published ports: those it asks for, and free ones for the rest.
+"""Allocates services' published ports: the requested number, or else a free dynamic port.
 
-A mesh port answers on every node, so nothing else in the swarm may publish it. A host port
-answers only where its tasks run: services may share one, and the scheduler keeps their tasks
-on different nodes. A routed port is published nowhere. A service's ports are held until the
-service is gone.
+A routing mesh port listens on every node, so nothing else in the swarm may publish it. A host port
+listens only where its tasks run, so services may share one; the scheduler keeps their tasks on
+different nodes. A routed port is not published. A service holds its ports until it is deleted.
 """
 
 from __future__ import annotations
@@ -24,22 +23,22 @@ Key: TypeAlias = tuple[Protocol.ValueType, int]
 
 
 class Holder(NamedTuple):
-    """Who publishes a port."""
+    """The owner of a published port."""
 
     owner_id: str
     called: str
-    """"service web"."""
+    """For messages, such as "service web"."""
     on_host: bool = False
-    """Only where its tasks run."""
+    """Whether the port is published only on the nodes that run its tasks."""
     address: str = ""
-    """Only at this one; empty: at every one."""
+    """The address that it listens on, or "" for all addresses."""
 
 
 Holders: TypeAlias = dict[Key, list[Holder]]
 
 
 def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = ()) -> Holders:
-    """Return who publishes what."""
+    """Return the owners of all published ports."""
     holders: Holders = {}
     for service in services:
         for port in service.ports:
@@ -63,11 +62,11 @@ def _holder(service: Service, port: PortConfig) -> Holder:
 
 
 def allocate_ports(services: Iterable[Service], holders: Holders) -> list[AllocatePorts]:
-    """Return what to write for each service whose ports are not as its spec wants them, and note
-    in `holders` what each has then.
+    """Return the updates for services whose ports do not match their spec, and update `holders`.
 
-    A service that cannot have its ports keeps those it had and learns who is in its way.
-    Of two services that ask for one port at once, the older gets it.
+    On a conflict, the service keeps its previous ports and gets an error that names the owner. If
+    two
+    services request the same port at once, the older one gets it.
     """
     written: list[AllocatePorts] = []
     for service in services:
@@ -77,7 +76,7 @@ def allocate_ports(services: Iterable[Service], holders: Holders) -> list[Alloca
 
 
 def is_allocated(service: Service) -> bool:
-    """Say whether a service has every port that its spec asks for."""
+    """Return whether a service has every port that its spec requests."""
     wanted = service.spec.endpoint.ports
     return (
         service.ports_allocated
@@ -87,7 +86,7 @@ def is_allocated(service: Service) -> bool:
 
 
 def _fulfils(port: PortConfig, ask: PortConfig) -> bool:
-    """Say whether an allocated port is what a spec asks for."""
+    """Return whether an allocated port satisfies a requested one."""
     return (
         (port.name, port.protocol, port.target, port.mode)
         == (ask.name, ask.protocol, ask.target, ask.mode)
@@ -99,7 +98,7 @@ def _fulfils(port: PortConfig, ask: PortConfig) -> bool:
 
 
 def _allocate(service: Service, holders: Holders) -> Iterator[AllocatePorts]:
-    """Decide on one service and note what it holds then."""
+    """Allocate the ports of one service and record them in `holders`."""
     asked = service.spec.endpoint.ports
     filled: dict[int, PortConfig] = {}
     errors: list[str] = []
@@ -107,7 +106,7 @@ def _allocate(service: Service, holders: Holders) -> Iterator[AllocatePorts]:
         owner = in_the_way(_key(asked[i]), _holder(service, asked[i]), holders)
         if owner is not None:
             name = port_name(asked[i].protocol, asked[i].published)
-            errors.append(f"port {name} is published by {owner.called}")
+            errors.append(f"port {name} is already published by {owner.called}")
             continue
         port = _filled(asked[i], service, holders, filled.values())
         if port is None:
@@ -127,7 +126,7 @@ def _allocate(service: Service, holders: Holders) -> Iterator[AllocatePorts]:
 
 
 def in_the_way(key: Key, asking: Holder, holders: Holders) -> Holder | None:
-    """Return the first other one with which a port cannot be shared. Port 0 is in nobody's way."""
+    """Return the first other owner that conflicts on this port. Port 0 never conflicts."""
     for holder in holders.get(key, ()) if key[1] else ():
         if (
             holder.owner_id != asking.owner_id
@@ -139,16 +138,16 @@ def in_the_way(key: Key, asking: Holder, holders: Holders) -> Holder | None:
 
 
 def share_address(one: str, other: str) -> bool:
-    """Say whether two ports answer at one address; "" is every one."""
+    """Return whether two listen addresses overlap. "" means all addresses."""
     return not one or not other or one == other
 
 
 def _filled(
     ask: PortConfig, service: Service, holders: Holders, chosen: Iterable[PortConfig]
 ) -> PortConfig | None:
-    """Return `ask` with a published port: as asked, as before, or the lowest free one.
+    """Return the port with a published number: the requested, previous or lowest free one.
 
-    A routed port stays without.
+    A routed port gets no number.
     """
     port = PortConfig()
     port.CopyFrom(ask)
@@ -167,8 +166,9 @@ def free_port(
     holders: Holders,
     used: Collection[Key],
 ) -> int:
-    """Return the first port that no other owner has and that is not used: of those it had
-    `before`, then of the dynamic ones; 0 when there is none.
+    """Return the first port that is neither in `used` nor held by another owner, or 0 if none is.
+
+    The owner's previous ports are tried first, then the dynamic range.
     """
     for number in chain(before, DYNAMIC):
         key: Key = (protocol, number)
@@ -183,7 +183,7 @@ def _key(port: PortConfig) -> Key:
 
 
 def _hold(service: Service, ports: Iterable[PortConfig], holders: Holders) -> None:
-    """Let `service` hold exactly these ports."""
+    """Replace the service's entries in `holders` with these ports."""
     for key in {_key(port) for port in service.ports}:
         holders[key] = [holder for holder in holders[key] if holder.owner_id != service.id]
     for port in ports:

@@ -1,4 +1,4 @@
-"""Gives each network a subnet that overlaps with no other one in the swarm."""
+"""Allocates each network a subnet that overlaps with no other in the swarm."""
 
 from __future__ import annotations
 
@@ -12,22 +12,23 @@ from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
 DEFAULT_POOLS = ("10.48.0.0/12",)
-"""Where no cloud, Kubernetes or Docker Engine has anything unless somebody says so: AWS 172.31/16,
-Azure 10.0/16, Google Cloud 10.128/9; Kubernetes 10.96/12, 10.244/16, k3s 10.42/15; Docker 172.17/16
-to 172.31/16, Docker Swarm 10.0/8 from below; Podman 10.88/15.
+"""Avoids the default ranges of clouds, Kubernetes and Docker: AWS 172.31/16, Azure 10.0/16,
+Google Cloud 10.128/9; Kubernetes 10.96/12, 10.244/16, k3s 10.42/15; Docker 172.17/16 to
+172.31/16, Docker Swarm 10.0/8 from the bottom; Podman 10.88/15.
 """
 CUT_BITS = 24
-"""A subnet from a pool is a /24: 253 tasks. A pool that is smaller is one subnet."""
+"""A subnet from a pool is a /24, which holds 253 tasks. A smaller pool is a single subnet."""
 
 
 def allocate_subnets(
     networks: Iterable[Network], pools: Sequence[str], held: Iterable[str] = ()
 ) -> list[Action]:
-    """Return a subnet for each network without one, or an event that says why not.
+    """Return a subnet allocation, or a warning event, for each network without a subnet.
 
-    `held` are subnets that are in use though no network has them: by containers of a removed one,
-    or by nodes for something else. A network that asks for a subnet gets that one, or none while
-    something overlaps with it.
+    `held` are subnets in use outside any network: by the containers of a removed network, or by
+    nodes
+    for other purposes. A network that requests a subnet gets exactly that one, or none while it
+    overlaps with another.
     """
     rows = list(networks)
     taken = [
@@ -46,18 +47,18 @@ def allocate_subnets(
 
 
 def needs_subnet(network: Network) -> bool:
-    """Say whether tasks get addresses of their own in this network."""
+    """Return whether tasks get their own addresses in this network."""
     return network.spec.driver != "host"
 
 
 def clashing_network(spec: NetworkSpec, networks: Iterable[Network]) -> Network | None:
-    """Return the first other network that has, or asks for, what overlaps with `spec`."""
+    """Return the first other network whose allocated or requested subnet overlaps with `spec`."""
     others = (row for row in networks if row.spec.name != spec.name)
     return next((row for row in others if overlap_of(spec, row)), None)
 
 
 def overlap_of(spec: NetworkSpec, network: Network) -> tuple[str, str] | None:
-    """Return a subnet that is asked for, and the one of a network that it overlaps with."""
+    """Return (subnet of `spec`, subnet of `network`) for the first overlap, or None."""
     of_both = (
         (spec.subnet, network.subnet or network.spec.subnet),
         (spec.ipv6_subnet, network.ipv6_subnet or network.spec.ipv6_subnet),
@@ -69,21 +70,21 @@ def overlap_of(spec: NetworkSpec, network: Network) -> tuple[str, str] | None:
 
 
 def overlap(one: str, other: str) -> bool:
-    """Say whether two subnets share an address."""
+    """Return whether two subnets overlap."""
     first, second = ipaddress.ip_network(one), ipaddress.ip_network(other)
     return first.version == second.version and first.overlaps(second)
 
 
 def why_no_subnet(network: Network, pools: Sequence[str]) -> str:
-    """Return one sentence on why a network without a subnet has none."""
+    """Return a message that explains why the network has no subnet."""
     if network.spec.subnet:
         return (
             f"network {network.spec.name} has no subnet: {network.spec.subnet} overlaps with "
-            "another one that is in use"
+            "a subnet that is in use"
         )
     return (
         f"network {network.spec.name} has no subnet: every /{CUT_BITS} of "
-        f"{', '.join(pools or DEFAULT_POOLS)} is taken by a network, or by a node for itself"
+        f"{', '.join(pools or DEFAULT_POOLS)} is in use by a network or a node"
     )
 
 
@@ -97,7 +98,7 @@ def _asked(
 def _cut(
     pools: Sequence[str], taken: Sequence[ipaddress.IPv4Network]
 ) -> ipaddress.IPv4Network | None:
-    """Return the lowest free piece of the first pool that has one."""
+    """Return the lowest free subnet of the first pool that has one."""
     spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in taken)
     for text in pools or DEFAULT_POOLS:
         pool = ipaddress.IPv4Network(text)

@@ -1,6 +1,7 @@
-"""Makes NEW tasks PENDING: each gets its addresses, or is told what it waits for.
+"""Allocates the addresses of NEW tasks and moves them to PENDING, or records why they must wait.
 
-A task is made when the ports of its service are allocated, and carries them.
+Ports are not handled here: a task is created after its service's ports are allocated, and copies
+them.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from swarmpy.pb.objects_pb2 import (
 
 
 class Networks:
-    """The networks as they are allocated so far, found by what a spec may call them."""
+    """The networks and their allocations so far, looked up by name or id."""
 
     def __init__(
         self,
@@ -39,9 +40,9 @@ class Networks:
         self._rows = rows
         self._by_name = {network.spec.name: network for network in rows.values()}
         self.subnets = subnets
-        """By network id; a network that is not in it has none."""
+        """Subnets by network id. Networks without a subnet are absent."""
         self._numbered = numbered
-        """Ids of those that have a VXLAN id."""
+        """Ids of the networks that have a VXLAN id."""
         self._vxlan_ids = vxlan_ids
         self.pools = pools
 
@@ -49,11 +50,11 @@ class Networks:
         return self._by_name.get(reference) or self._rows.get(reference)
 
     def missing(self, task: Task) -> str:
-        """Return which network the task has to wait for, in a sentence; "" for none."""
+        """Return why one of the task's networks is not usable yet, or "" if all are."""
         for attachment in task.spec.networks:
             network = self.find(attachment.network)
             if network is None:
-                return f"there is no network {attachment.network!r}"
+                return f"network {attachment.network!r} not found"
             if needs_subnet(network) and network.id not in self.subnets:
                 return why_no_subnet(network, self.pools)
             if needs_vxlan_id(network) and network.id not in self._numbered:
@@ -62,7 +63,7 @@ class Networks:
 
 
 class Addresses:
-    """What is free in each network."""
+    """The address pool of each network, built on first use."""
 
     def __init__(
         self,
@@ -70,7 +71,7 @@ class Addresses:
         held: HeldAddresses,
         owners: Iterable[Service | LoadBalancer] = (),
     ) -> None:
-        """`owners` are who may have virtual ones."""
+        """`owners` are the services and load balancers that may hold VIPs."""
         self._subnets = subnets
         self._free: dict[str, FreeAddresses] = {}
         self._held = held
@@ -89,7 +90,7 @@ class Addresses:
                 for owner in self._owners
                 if isinstance(owner, Service)
                 for attachment in owner.spec.task.networks
-                if attachment.address  # of another network: its subnet is another one, too
+                if attachment.address  # an address of another network is outside this subnet
             ]
             self._free[network_id] = FreeAddresses(
                 self._subnets[network_id], taken, kept, self._held.of(network_id)
@@ -97,7 +98,7 @@ class Addresses:
         return self._free[network_id]
 
     def conflict(self, task: Task, networks: Networks) -> str:
-        """Return which address that a task asks for it cannot have, in a sentence; "" for none."""
+        """Return why a static address that the task requests is unavailable, or ""."""
         for attachment in task.spec.networks:
             network = networks.find(attachment.network)
             if network is None or not attachment.address or not needs_subnet(network):
@@ -114,7 +115,7 @@ def allocate_tasks(
     homes: Homes,
     addresses: Addresses,
 ) -> Iterator[Action]:
-    """Yield what to do for each of the NEW tasks that is still wanted."""
+    """Yield the actions for each NEW task that still occupies its slot."""
     told: set[str] = set()
     for task in waiting:
         if not keeps_slot(task):
@@ -138,11 +139,11 @@ def allocate_tasks(
 def _take(
     task: Task, networks: Networks, addresses: Addresses
 ) -> tuple[tuple[NetworkAddress, ...], Network | None]:
-    """Return an address in each network of the task, or (none and) which network has none."""
+    """Return an address in each of the task's networks, or no addresses and the full network."""
     given: list[NetworkAddress] = []
     for attachment in task.spec.networks:
         network = networks.find(attachment.network)
-        assert network is not None, "the caller asked what is missing"
+        assert network is not None, "the caller checks for missing networks"
         if not needs_subnet(network):
             continue
         free = addresses.of(network.id)
@@ -157,11 +158,11 @@ def _take(
 
 
 def why_no_address(network: Network, networks: Networks, addresses: Addresses) -> str:
-    """Return one sentence on a network that is full."""
+    """Return the message for a network that has no free address."""
     return (
         f"network {network.spec.name} has no free address: all "
-        f"{addresses.of(network.id).size} that tasks can have in "
-        f"{networks.subnets[network.id]} are taken"
+        f"{addresses.of(network.id).size} assignable addresses in "
+        f"{networks.subnets[network.id]} are in use"
     )
 
 

@@ -1,7 +1,7 @@
-"""Gives each service one address on each network that its tasks get addresses on.
+"""Allocates each service a virtual IP (VIP) on every network in which its tasks get addresses.
 
-It lies in the network's own subnet: so whoever is on the network reaches it without a route,
-also from internal networks and from containers whose gateway is on another one.
+The VIP is in the network's own subnet, so it is reachable without a route, even from internal
+networks and from containers whose default gateway is on another network.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, NetworkAttachmen
 def allocate_virtual_addresses(
     services: Iterable[Service], networks: Networks, addresses: Addresses
 ) -> Iterator[Action]:
-    """Yield what to write for each service whose addresses are not as its spec wants them.
+    """Yield the updates for services whose VIPs do not match their spec.
 
-    An address is kept for as long as the service is on the network. On a network that is full
-    the service's name means its tasks, and people are told.
+    A service keeps a VIP while it is attached to the network. If the network is full, the service's
+    name resolves to its task addresses instead, and a warning event is recorded.
     """
     for service in services:
         if service.removing:
@@ -38,7 +38,7 @@ def allocate_virtual_addresses(
 
 
 def _has_address(service: Service) -> bool:
-    """A job's tasks serve nobody."""
+    """Return whether the service needs a VIP. Jobs serve no traffic and get none."""
     by_address = service.spec.endpoint.mode == ENDPOINT_MODE_VIRTUAL_ADDRESS
     return by_address and mode_of(service) in LASTING
 
@@ -49,9 +49,7 @@ def addresses_on(
     networks: Networks,
     addresses: Addresses,
 ) -> tuple[tuple[VirtualAddress, ...], str]:
-    """Return one address on each of these networks, those `held` before where there are any; and
-    why one is missing.
-    """
+    """Return a VIP on each network, reusing those in `held`, and an error for any missing ones."""
     before = {one.network_id: one for one in held}
     wanted: list[VirtualAddress] = []
     errors: list[str] = []
@@ -67,7 +65,7 @@ def addresses_on(
 
 
 def _each_once(attached: Iterable[NetworkAttachment], networks: Networks) -> Iterator[Network]:
-    """Yield those that have addresses."""
+    """Yield the distinct attached networks that have a subnet."""
     seen: set[str] = set()
     for attachment in attached:
         network = networks.find(attachment.network)

@@ -1,7 +1,7 @@
-"""Tells new tasks which node their volumes keep them on, before they are placed.
+"""Resolves the volume node affinity of new tasks before they are scheduled.
 
-A pinned volume that is nowhere yet goes where its first task goes; so one task with it is placed
-at a time, and others wait until that has its node.
+An unbound pinned volume is bound to the node of its first task. Only one of its tasks is therefore
+scheduled at a time, and the others wait until that task has a node.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 
 class Homes:
-    """Where volumes are, and who is about to decide on those that are nowhere."""
+    """Tracks where volumes are bound, and which task will bind each unbound pinned volume."""
 
     def __init__(self, tasks: Iterable[Task], find: Find) -> None:
         self._tasks = tasks
         self._find = find
         self._first: dict[str, Task] | None = None
-        """Volume id -> the task that decides; None until somebody asks."""
+        """Volume id -> the task that will bind it. Computed on first use."""
 
     def of(self, task: Task) -> Home:
-        """Return where a NEW task must go; its conflict is why it has to wait."""
+        """Return a NEW task's affinity. A non-empty `conflict` is the reason it must wait."""
         if not any(mounted(task.spec)):
             return ANYWHERE
         used = uses(task, self._find)
@@ -39,7 +39,7 @@ class Homes:
         for use in open_ones:
             first = deciding.get(use.declared.id)
             if first is not None:
-                why = f"volume {use.name} will be where {task_name(first)} is placed first"
+                why = f"volume {use.name} has no node until {task_name(first)} is scheduled"
                 return Home(conflict=why)
         deciding.update((use.declared.id, task) for use in open_ones)
         return home

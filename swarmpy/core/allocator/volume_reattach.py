@@ -1,6 +1,6 @@
 """Decides when a pinned or slot volume is bound to another node that holds its data.
 
-A machine gets a new node id when it rejoins after `restore`, `--force-new-cluster` or `leave`.
+A host gets a new node id when it rejoins after `restore`, `--force-new-cluster` or `leave`.
 Nodes report the volumes they hold, and holders other than the owner become the volume's candidates.
 A volume is reattached automatically only when all of these are true:
 
@@ -39,7 +39,7 @@ def owner_id(volume: Volume) -> str:
 
 
 def replaces(node: Node, old: Node) -> bool:
-    """Return whether `node` is the machine of `old` with a new identity.
+    """Return whether `node` is the same host as `old` with a new identity.
 
     Two daemons cannot listen on one gossip address, so the old one no longer runs.
     """
@@ -83,7 +83,7 @@ def reconcile(
 def reattach(
     volume: Volume, node: Node, members: Collection[str], tasks: Iterable[Task], now_ms: int
 ) -> Iterator[Action]:
-    """Yield the actions that bind a volume to `node` and end its `tasks` on the previous owner.
+    """Yield the actions that bind a volume to `node` and orphan its `tasks` on the previous owner.
 
     `members` holds at least the ids of the candidates that are still in the swarm.
     """
@@ -147,5 +147,5 @@ def _users(volume: Volume, tasks: Iterable[Task]) -> Iterator[Task]:
 
 
 def _names(nodes: Iterable[Node]) -> str:
-    """Return hostnames with ids, because a rejoined machine has the hostname of its old node."""
+    """Return hostnames with ids, because a rejoined host has the hostname of its old node."""
     return ", ".join(f"{events.node_name(node, node.id)} ({node.id})" for node in nodes)

@@ -1,4 +1,4 @@
-"""Gives each overlay the number that its frames carry between nodes."""
+"""Allocates each overlay network a VXLAN id (VNI)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from swarmpy.core.network.overlay import is_overlay
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Network
 
 VXLAN_IDS = range(4097, 1 << 24)
-"""24 bits (RFC 7348). The first ones are those that people choose for VXLANs of their own."""
+"""VNIs have 24 bits (RFC 7348). The lowest are skipped, as operators use them for other VXLANs."""
 
 
 def allocate_vxlan_ids(networks: Iterable[Network], ids: range) -> list[Action]:
-    """Return the lowest free number for each overlay without one, or an event that says why not."""
+    """Return the lowest free id, or a warning event, for each overlay network without an id."""
     rows = list(networks)
     taken = {row.vxlan_id for row in rows}
     free = (number for number in ids if number not in taken)
@@ -30,15 +30,15 @@ def allocate_vxlan_ids(networks: Iterable[Network], ids: range) -> list[Action]:
 
 
 def needs_vxlan_id(network: Network) -> bool:
-    """Say whether frames of this network go from node to node."""
+    """Return whether the network spans nodes."""
     return is_overlay(network.spec)
 
 
 def why_no_vxlan_id(network: Network, ids: range) -> str:
-    """Return one sentence on why an overlay without a number has none."""
+    """Return a message that explains why the network has no VXLAN id."""
     return (
-        f"network {network.spec.name} has no VXLAN id: all from {ids.start} to {ids.stop - 1} "
-        "are taken"
+        f"network {network.spec.name} has no VXLAN id: all ids from {ids.start} to {ids.stop - 1} "
+        "are in use"
     )
 
 

@@ -1,0 +1,1 @@
+"""Action types, events, and helpers that interpret tasks, services, nodes and volumes."""

@@ -1,4 +1,4 @@
-"""What a decision may ask for. A closed set: manager/controllers/apply_actions.py does each of them."""
+"""The actions that a decision can return. manager/controllers/apply_actions.py applies them."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from swarmpy.pb.types_pb2 import PortConfig, TaskState
 
 @dataclass(frozen=True, slots=True)
 class CreateTask:
-    """Add a task. Its id is empty: whoever performs this makes one.
+    """Create a task. Its id is empty and is generated when the action is applied.
 
-    It is not added if its service changes meanwhile: a removed service gets no more tasks.
+    The task is not created if its service changes first, so a removed service gets no new tasks.
     """
 
     task: Task
@@ -33,7 +33,7 @@ class CreateTask:
 
 @dataclass(frozen=True, slots=True)
 class SetDesiredState:
-    """Move what managers want of a task forward; never back."""
+    """Advance a task's desired state. It never moves backwards."""
 
     task_id: str
     state: TaskState.ValueType
@@ -41,7 +41,7 @@ class SetDesiredState:
 
 @dataclass(frozen=True, slots=True)
 class StartAt:
-    """Let a task, made to wait, start at this time instead."""
+    """Change the time at which a delayed task may start."""
 
     task_id: str
     at_ms: int
@@ -49,7 +49,7 @@ class StartAt:
 
 @dataclass(frozen=True, slots=True)
 class AdoptTask:
-    """Count a task as made from this version of its service: it asks for the very same."""
+    """Move a task to a newer spec version that would have produced an identical task."""
 
     task_id: str
     spec_version: int
@@ -57,7 +57,7 @@ class AdoptTask:
 
 @dataclass(frozen=True, slots=True)
 class AllocateTask:
-    """Give a task its addresses and make it PENDING, for a node where its volumes can be."""
+    """Give a task its addresses and volume node affinity, and move it to PENDING."""
 
     task_id: str
     addresses: tuple[NetworkAddress, ...]
@@ -66,7 +66,7 @@ class AllocateTask:
 
 @dataclass(frozen=True, slots=True)
 class AssignTask:
-    """Give a PENDING task its node for good, and its volumes theirs."""
+    """Permanently assign a PENDING task to a node, and bind its volumes to that node."""
 
     task_id: str
     node_id: str
@@ -74,7 +74,7 @@ class AssignTask:
 
 @dataclass(frozen=True, slots=True)
 class SetPendingReason:
-    """Say why a task has no node or no address yet."""
+    """Record why a task has no node or no address yet."""
 
     task_id: str
     reason: str
@@ -82,18 +82,18 @@ class SetPendingReason:
 
 @dataclass(frozen=True, slots=True)
 class Evict:
-    """Ask a task to leave its node, though it could stay."""
+    """Request the eviction of a task from a node that could otherwise keep running it."""
 
     task_id: str
     reason: str
-    """What it does thereby: "makes room for db"."""
+    """A verb phrase whose subject is the task: "was preempted by db"."""
     at_once: bool = False
-    """Without regard for its service's disruption budget."""
+    """Ignore the service's disruption budget."""
 
 
 @dataclass(frozen=True, slots=True)
 class Nominate:
-    """Keep a node for a waiting task, against tasks of lower priorities."""
+    """Reserve a node for a pending task, so that lower-priority tasks are not placed there."""
 
     task_id: str
     node_id: str
@@ -109,7 +109,9 @@ class SetMaintenance:
 
 @dataclass(frozen=True, slots=True)
 class EndTask:
-    """Set the observed state of a task whose agent cannot: ORPHANED, REJECTED or SHUTDOWN."""
+    """Set the observed state of a task whose agent cannot report: ORPHANED, REJECTED or
+    SHUTDOWN.
+    """
 
     task_id: str
     state: TaskState.ValueType
@@ -123,7 +125,7 @@ class DeleteTask:
 
 @dataclass(frozen=True, slots=True)
 class AllocatePorts:
-    """Fill in a service's published ports, or say why that cannot be done yet."""
+    """Set a service's published ports, or record why they cannot be allocated yet."""
 
     service_id: str
     ports: tuple[PortConfig, ...]
@@ -132,7 +134,7 @@ class AllocatePorts:
 
 @dataclass(frozen=True, slots=True)
 class AllocateVirtualAddresses:
-    """Give a service these addresses and no others, or say why one is missing."""
+    """Replace a service's virtual IPs (VIPs), and record why any are missing."""
 
     service_id: str
     addresses: tuple[VirtualAddress, ...]
@@ -141,7 +143,7 @@ class AllocateVirtualAddresses:
 
 @dataclass(frozen=True, slots=True)
 class AllocateBalancer:
-    """Give a load balancer these addresses and ports, or say why one is missing."""
+    """Set a load balancer's addresses and ports, and record why any are missing."""
 
     balancer_id: str
     addresses: tuple[VirtualAddress, ...]
@@ -164,7 +166,7 @@ class AllocateVxlanId:
 
 @dataclass(frozen=True, slots=True)
 class SetRollout:
-    """Record how a rollout stands; with `revision`, put the service back to that one."""
+    """Record a rollout's status. With `revision`, also roll the service back to that revision."""
 
     service_id: str
     status: RolloutStatus
@@ -173,7 +175,7 @@ class SetRollout:
 
 @dataclass(frozen=True, slots=True)
 class SetReplicas:
-    """Give a replicated service another size."""
+    """Set the replica count of a service."""
 
     service_id: str
     replicas: int
@@ -181,7 +183,7 @@ class SetReplicas:
 
 @dataclass(frozen=True, slots=True)
 class SetJob:
-    """Record how a job's run stands."""
+    """Record the status of a job's current run."""
 
     service_id: str
     status: JobStatus
@@ -189,16 +191,16 @@ class SetJob:
 
 @dataclass(frozen=True, slots=True)
 class RemoveService:
-    """Let a service's tasks end; then it goes."""
+    """Mark a service for removal. It is deleted after its tasks have stopped."""
 
     service_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class CreateRun:
-    """Add a run of a cron job. Its id is empty: whoever performs this makes one.
+    """Create a run of a cron job. Its id is empty and is generated when the action is applied.
 
-    It is not added if the cron job changes meanwhile.
+    The run is not created if the cron job changes first.
     """
 
     run: Service
@@ -206,7 +208,7 @@ class CreateRun:
 
 @dataclass(frozen=True, slots=True)
 class NoteSchedule:
-    """Record up to when a cron job's schedule was dealt with, and that a run was started."""
+    """Record how far a cron job's schedule has been processed, and whether a run was started."""
 
     cron_job_id: str
     until_ms: int
@@ -215,7 +217,7 @@ class NoteSchedule:
 
 @dataclass(frozen=True, slots=True)
 class RemoveVolume:
-    """Let a volume's nodes remove it; then it goes."""
+    """Mark a volume for removal. It is deleted after its nodes have removed the data."""
 
     volume_id: str
 
@@ -232,7 +234,7 @@ class SetVolumeNodes:
 
 @dataclass(frozen=True, slots=True)
 class SetRevisionOutcome:
-    """Record how the rollout of a stack revision stands."""
+    """Record the outcome of a stack revision's rollout."""
 
     revision_id: str
     outcome: RevisionOutcome.ValueType
@@ -241,7 +243,7 @@ class SetRevisionOutcome:
 
 @dataclass(frozen=True, slots=True)
 class DeleteRow:
-    """Remove a row of another table than tasks, e.g. a removed service without tasks."""
+    """Delete an object other than a task, such as a removed service that has no tasks left."""
 
     table: str
     row_id: str
@@ -281,24 +283,24 @@ Action: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What to do now, and when to look again even if nothing changes."""
+    """The actions to apply now, and when to reconcile again even if nothing changes."""
 
     actions: tuple[Action, ...] = ()
     look_again_ms: int | None = None
     cuts: Container[int] = field(default=(), compare=False, repr=False)
-    """After so many actions the rest may be left for a later decision."""
+    """Action counts after which the remaining actions may be deferred to a later decision."""
 
 
 IN_ORDER = Decision()
 
 ACTIONS_AT_ONCE = 1000
-"""About what one decision asks for at most, so that it holds up nothing else."""
+"""Soft limit on the actions in one decision, so that it does not delay other work."""
 
 
 def take(steps: Iterable[tuple[Action, ...]], look_again_ms: int | None = None) -> Decision:
-    """Return as many steps as fit at once, each of them whole.
+    """Return a decision with as many whole steps as fit in `MAX_ACTIONS_PER_DECISION`.
 
-    When some did not fit, the decision says to look again at once.
+    If some steps do not fit, the decision requests an immediate requeue.
     """
     actions: list[Action] = []
     cuts: set[int] = set()

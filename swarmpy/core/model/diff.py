@@ -1,7 +1,7 @@
-"""Finds what differs between two versions of a large mapping, and makes only that anew.
+"""Diffs two versions of a large mapping, so that only the changed entries are recomputed.
 
-A node is always given all that is wanted, so a change that was missed costs nothing. What has not
-changed is the very same object as before, and is passed over in some nanoseconds.
+A node always receives the complete desired state, so a missed change does no harm. Unchanged
+values are the same objects as before, and the identity check that skips them takes nanoseconds.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ W = TypeVar("W")
 
 
 def changed_keys(old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
-    """Return the keys that came, went, or stand for something else. No value is None."""
+    """Return the keys that were added, removed or changed. Values must not be None."""
     if old is new:
         return []
     keys = list(new)
-    if keys[: len(old)] == list(old):  # the usual case: nothing is looked up
+    if keys[: len(old)] == list(old):  # common case: same key order, so no lookups
         others = compress(keys, map(is_not, old.values(), new.values()))
         return [key for key in others if old[key] != new[key]] + keys[len(old) :]
     others = compress(keys, map(is_not, map(old.get, keys), new.values()))
@@ -31,7 +31,7 @@ def changed_keys(old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
 
 
 def patched(old: Mapping[K, V], news: Iterable[tuple[K, V | None]]) -> Mapping[K, V]:
-    """Return a mapping with other values, or None for none; itself when nothing differs."""
+    """Return a copy with the updates applied (None deletes a key), or `old` if nothing changes."""
     differing = [(key, value) for key, value in news if old.get(key) != value]
     if not differing:
         return old
@@ -45,22 +45,24 @@ def patched(old: Mapping[K, V], news: Iterable[tuple[K, V | None]]) -> Mapping[K
 
 
 def without(old: Mapping[K, V], keys: Collection[K]) -> Mapping[K, V]:
-    """Return a mapping without some keys; itself when it has none of them."""
+    """Return a copy without `keys`, or `old` if it has none of them."""
     return patched(old, dict.fromkeys(keys).items())
 
 
 class Derived(Generic[K, V, W]):
-    """What a function makes of each item of one mapping after the other; None is left out."""
+    """Incrementally maps a function over successive versions of a mapping, dropping None
+    results.
+    """
 
     def __init__(self, make: Callable[..., W | None]) -> None:
-        """`make` takes a key, its value, and the context."""
+        """The function is called with a key, its value and the context."""
         self._make = make
         self._source: Mapping[K, V] = {}
         self._context: tuple[object, ...] = ()
         self._made: Mapping[K, W] = {}
 
     def of(self, source: Mapping[K, V], *context: object) -> Mapping[K, W]:
-        """Return it; in another context all is made anew."""
+        """Return the derived mapping. A changed context recomputes every entry."""
         same = context == self._context
         due = changed_keys(self._source, source) if same else {**self._source, **source}
         news = ((k, self._make(k, source[k], *context) if k in source else None) for k in due)

@@ -1,4 +1,4 @@
-"""Says an enum's value as people do."""
+"""Formats protobuf enum values for display."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def word(enum: Any, number: int) -> str:
-    """Return an enum's value as people say it: of TaskState 512 is "running"."""
+    """Return the display name of an enum value: "running" for TaskState 512."""
     prefix = "".join(f"_{char}" if char.isupper() else char for char in enum.name)
     value = enum.values_by_number.get(number)
     if value is None:

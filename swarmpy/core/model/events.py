@@ -1,4 +1,4 @@
-"""Puts into words, for people, what a decision means."""
+"""Builds user-facing events, and formats the names, durations and times that appear in them."""
 
 from __future__ import annotations
 
@@ -24,40 +24,40 @@ from swarmpy.pb.objects_pb2 import (
 
 @dataclass(frozen=True, slots=True)
 class Tell:
-    """An action: record an event for people. Its id is empty: whoever performs this makes one."""
+    """Action that records an event. The event's id is generated when the action is applied."""
 
     event: Event
 
 
 def of_task(task: Task, reason: str, message: str, *, warning: bool = False) -> Tell:
-    """Tell something about a task. `reason` is one CamelCase word."""
+    """Return an event about a task. `reason` is one CamelCase word."""
     told = _tell("task", task.id, task_name(task), reason, message, warning=warning)
     told.event.service_name = task.service_name
     return told
 
 
 def of_service(service: Service, reason: str, message: str, *, warning: bool = False) -> Tell:
-    """Tell something about a service. `reason` is one CamelCase word."""
+    """Return an event about a service. `reason` is one CamelCase word."""
     return _tell("service", service.id, service.spec.name, reason, message, warning=warning)
 
 
 def of_node(node: Node, reason: str, message: str, *, warning: bool = False) -> Tell:
-    """Tell something about a node. `reason` is one CamelCase word."""
+    """Return an event about a node. `reason` is one CamelCase word."""
     return _tell("node", node.id, node_name(node, node.id), reason, message, warning=warning)
 
 
 def of_balancer(row: LoadBalancer, reason: str, message: str) -> Tell:
-    """Warn of something about a load balancer. `reason` is one CamelCase word."""
+    """Return a warning event about a load balancer. `reason` is one CamelCase word."""
     return _tell("load balancer", row.id, row.spec.name, reason, message, warning=True)
 
 
 def of_cron_job(cron_job: CronJob, reason: str, message: str, *, warning: bool = False) -> Tell:
-    """Tell something about a cron job. `reason` is one CamelCase word."""
+    """Return an event about a cron job. `reason` is one CamelCase word."""
     return _tell("cron job", cron_job.id, cron_job.spec.name, reason, message, warning=warning)
 
 
 def of_route(route: Route, reason: str, message: str, *, warning: bool = False) -> Tell:
-    """Tell something about a route. `reason` is one CamelCase word."""
+    """Return an event about a route. `reason` is one CamelCase word."""
     return _tell("route", route.id, route.spec.name, reason, message, warning=warning)
 
 
@@ -67,15 +67,17 @@ def of_volume(volume: Volume, reason: str, message: str, *, warning: bool = Fals
 
 
 def concerns(event: Event, reference: str) -> bool:
-    """Say whether an event is about what a person calls by its id or name, or about a task of
-    that service. "" is anything.
+    """Return whether an event is about the object with this id or name.
+
+    A service name also matches the events of its tasks. "" matches every event.
     """
     return reference in {"", event.object_id, event.object_name, event.service_name}
 
 
 def task_name(task: Task, hostnames: Mapping[str, str] | None = None) -> str:
-    """Return what people call a task: "web.2", or "agent@host-1" where each node has one,
-    "db-0" where it has a name of its own. Without the node's hostname its id stands for it.
+    """Return a task's display name: "web.2", "agent@host-1" (global) or "db-0" (named task).
+
+    The node id is used if `hostnames` does not have the node.
     """
     if task.name:
         return task.name
@@ -85,31 +87,31 @@ def task_name(task: Task, hostnames: Mapping[str, str] | None = None) -> str:
 
 
 def node_name(node: Node | None, node_id: str) -> str:
-    """Return what people call a node, also one whose row is gone."""
+    """Return a node's hostname, or its id if the node was removed or has no hostname."""
     return (node.description.hostname if node is not None else "") or node_id
 
 
 def port_name(protocol: int, number: int) -> str:
-    """Return a port as people write it: "8080/tcp"."""
+    """Format a port: "8080/tcp"."""
     return f"{number}/{protocol_word(protocol)}"
 
 
 def why_ended(task: Task) -> str:
-    """Return in one line why a task is over."""
+    """Return a one-line description of why a task terminated."""
     if task.status.error:
         return task.status.error
     if task.status.exited:
         return of_code(task.status.exit_code)
-    return task.status.message or "ended"
+    return task.status.message or "terminated"
 
 
 def seconds(milliseconds: float) -> str:
-    """Return a duration as people write it: "0.5 s", "64 s"."""
+    """Format a duration in seconds: "0.5 s", "64 s"."""
     return f"{milliseconds / 1000:g} s"
 
 
 def moment(time_ms: int) -> str:
-    """Return a time as people write it, in UTC: "2026-11-25 21:30:00Z"."""
+    """Format a time in UTC: "2026-11-25 21:30:00Z"."""
     return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M:%SZ}"
 
 

@@ -1,10 +1,12 @@
-"""Versions of configs and secrets: what is in one never changes, so a change is another row.
+"""Versioning of configs and secrets. Contents are immutable, so each change is a new object.
 
-A config `motd` is stored as `motd`, its next version as `motd.2`, and so on; a stack counts from
-1: `shop_nginx.1`. All rows of one name are its family. A service that follows the newest version
-then refers to another id, so its spec has changed and its tasks roll; a rollback finds the old
-version still there. An old version goes once nothing refers to it. The suffix counts instead of
-naming a digest of the data: from a digest, short secrets could be guessed.
+A config `motd` is stored as `motd`, its next version as `motd.2`, and so on. A stack's files are
+numbered from 1: `shop_nginx.1`. All versions of one name form a family.
+
+A service that follows the newest version gets a reference to the new id, which changes its spec
+and starts a rolling update; a rollback still finds the old version. An old version is deleted once
+nothing refers to it. The suffix is a counter and not a digest of the data, because a digest would
+allow short secrets to be guessed.
 """
 
 from __future__ import annotations
@@ -43,17 +45,17 @@ def family_of(row: File) -> str:
 
 
 def number_of(row: File) -> int:
-    """Return which version of its family a row is, from 1 on."""
+    """Return the version number within the family, starting at 1."""
     return row.number or (revision_of(row.spec.name)[1] if row.stack_id else 0) or 1
 
 
 def newest_of(rows: Iterable[R]) -> R | None:
-    """Return the newest of the rows of one family."""
+    """Return the newest version of one family."""
     return max(rows, key=number_of, default=None)
 
 
 def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool]) -> int:
-    """Return the number of the version after `newest`, whose stored name nothing has."""
+    """Return the first version number after `newest` whose stored name is free."""
     number = 1 if newest is None else number_of(newest) + 1
     while is_taken(f"{family}.{number}"):
         number += 1
@@ -61,7 +63,7 @@ def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool
 
 
 def new_version(row_type: type[R], row_id: str, spec: Any, number: int, stack_id: str = "") -> R:
-    """Return the row of a version of what `spec` names."""
+    """Return the object to store for version `number` of `spec`."""
     row = row_type(id=row_id, stack_id=stack_id, number=number)
     stored = row.spec
     stored.CopyFrom(spec)
@@ -73,7 +75,7 @@ def new_version(row_type: type[R], row_id: str, spec: Any, number: int, stack_id
 
 
 def same_content(one: ConfigSpec | SecretSpec, other: ConfigSpec | SecretSpec) -> bool:
-    """Say whether two specs differ in nothing but their names."""
+    """Return whether two specs are equal apart from their names."""
     return (one.data, one.template, dict(one.entries), dict(one.labels)) == (
         other.data,
         other.template,
@@ -83,12 +85,12 @@ def same_content(one: ConfigSpec | SecretSpec, other: ConfigSpec | SecretSpec) -
 
 
 def contents(spec: ConfigSpec | SecretSpec) -> dict[str, bytes]:
-    """Return key -> data; what has no keys is under ""."""
+    """Return the data by key. A file without keys has its data under ""."""
     return {key: spec.entries[key] for key in sorted(spec.entries)} or {"": spec.data}
 
 
 def sizes(spec: ConfigSpec | SecretSpec) -> dict[str, int]:
-    """Return key -> bytes, as `contents`."""
+    """Return the size in bytes of each entry of `contents`."""
     return {key: len(data) for key, data in contents(spec).items()}
 
 
@@ -116,26 +118,26 @@ REFERENCES: dict[str, Callable[[TaskSpec], Iterator[FileReference]]] = {
 
 
 def is_live(reference: FileReference) -> bool:
-    """Say whether its files change in place: it then names a family, and no version of it."""
+    """Return whether the files are updated in place. Such a reference names a whole family."""
     return reference.on_change == FILE_CHANGE_LIVE
 
 
 def newest_id(table: str, reference: FileReference) -> str:
-    """Return the id of the `NewestFile` that a reference follows in place."""
+    """Return the id of the `NewestFile` that a live reference follows."""
     return f"{table}/{reference.name}"
 
 
 def refers_to(reference: FileReference, row: File) -> bool:
-    """Say whether a resolved reference needs this row, or may need it."""
+    """Return whether a resolved reference needs, or may need, this version."""
     if reference.id:
         return reference.id == row.id
     return reference.name in {row.spec.name, family_of(row)}
 
 
 def followed(spec: ServiceSpec, kind: str, before: Collection[str], row: File) -> bool:
-    """Let every reference that follows the newest version mean `row`; say whether one did not.
+    """Point references that follow the newest version at this one. Return whether any changed.
 
-    `before` are the ids of the versions before it. Pinned references stay as they are.
+    The collection holds the ids of the earlier versions. Pinned references are left unchanged.
     """
     changed = False
     for reference in REFERENCES[kind](spec.task):
@@ -144,11 +146,11 @@ def followed(spec: ServiceSpec, kind: str, before: Collection[str], row: File) -
     return changed
 
 
-# --- what is over
+# --- garbage collection
 
 
 def outdated(rows: Iterable[R], used: Collection[str]) -> list[R]:
-    """Return the versions of one family that are not its newest, and whose id is not used."""
+    """Return the versions of one family that are neither the newest nor in `used`."""
     versions = list(rows)
     newest = newest_of(versions)
     return [row for row in versions if row is not newest and row.id not in used]

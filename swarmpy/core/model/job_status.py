@@ -1,11 +1,11 @@
-"""Judges how the present run of a job stands.
+"""Computes the status of a job's current run.
 
-    not begun ── may start ──> RUNNING ── every slot is done ──────────────────────> COMPLETE
-                                  `── a slot was given up, too many failures, too long ──> FAILED
+    not started ── may start ──> RUNNING ── every slot has completed ─────────────────> COMPLETE
+                                   `── restarts exhausted, backoff limit or deadline ──> FAILED
 
-What was judged is recorded in `Service.job`, so that it stays true when tasks are forgotten.
-FAILED is for good: only a new version of the service runs again. So is COMPLETE, but that a global
-job takes in nodes that come later.
+The status is recorded in `Service.job`, so it survives the deletion of old tasks. FAILED is final:
+only a new version of the service runs again. COMPLETE is also final, except that a global job
+runs on nodes that join later.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ from swarmpy.pb.objects_pb2 import (
 )
 
 DEFAULT_BACKOFF_LIMIT = 6
-"""Failed tasks that a run may have, unless its spec says how often to try.
+"""Failed tasks allowed per run, unless the spec sets a backoff limit or `max_attempts`.
 
 Source: Kubernetes, Job v1, spec.backoffLimit.
 """
 
 
 def is_done(slot: Slot) -> bool:
-    """Say whether one of a slot's tasks has completed."""
+    """Return whether one of the slot's tasks has completed."""
     return any(has_completed(task) for task in slot.tasks)
 
 
 def standing(service: Service, slots: list[Slot], now_ms: int, *, may_begin: bool) -> JobStatus:
-    """Return how the run stands now. `slots` are those of this run's tasks."""
+    """Return the current status of the run. `slots` must hold only this run's tasks."""
     before = recorded(service)
     if before.state == JOB_STATE_FAILED or not (before.started_at_ms or may_begin):
         return before
@@ -65,7 +65,7 @@ def standing(service: Service, slots: list[Slot], now_ms: int, *, may_begin: boo
 
 
 def ends_at_ms(service: Service, status: JobStatus) -> int | None:
-    """Return when a run has lasted too long; None when it may go on, or is over."""
+    """Return the run's active deadline, or None if it has none or is not running."""
     limit_s = service.spec.job.active_deadline_s
     if not limit_s or status.state != JOB_STATE_RUNNING:
         return None
@@ -73,23 +73,23 @@ def ends_at_ms(service: Service, status: JobStatus) -> int | None:
 
 
 def forgotten_at_ms(service: Service) -> int | None:
-    """Return when the service of a run that is over is to be removed; None for never."""
+    """Return when a finished job's TTL expires and its service is removed, or None for never."""
     if not is_over(service) or not service.spec.job.HasField("ttl_after_finish_s"):
         return None
     return service.job.ended_at_ms + int(service.spec.job.ttl_after_finish_s * 1000)
 
 
 def no_more_tries(service: Service, tasks: Iterable[Task]) -> str:
-    """Return why no task of this service is tried again; "" for what is no job, too."""
+    """Return why a job's tasks must not be retried. Return "" if they may, or it is not a job."""
     if not is_job(service):
         return ""
     if recorded(service).state == JOB_STATE_FAILED:
-        return "its job has failed"
+        return "the job has failed"
     return _too_many_failures(service, tasks)
 
 
 def failures_counted(service: Service | None) -> int:
-    """Return how many failed tasks must be remembered, so that a job's count is right."""
+    """Return how many failed tasks must be retained to enforce a job's backoff limit."""
     if service is None or not is_job(service):
         return 0
     limit = _backoff_limit(service)
@@ -97,10 +97,10 @@ def failures_counted(service: Service | None) -> int:
 
 
 def told(service: Service, status: JobStatus) -> Tell | None:
-    """Return the event of a change to `status`; None when it is not worth one."""
+    """Return the event for a transition to `status`, or None if it needs no event."""
     if status.state == JOB_STATE_COMPLETE:
         took = events.seconds(status.ended_at_ms - status.started_at_ms)
-        return events.of_service(service, "JobComplete", f"the job has completed after {took}")
+        return events.of_service(service, "JobComplete", f"job completed after {took}")
     if status.state == JOB_STATE_FAILED:
         return events.of_service(service, "JobFailed", status.message, warning=True)
     return None
@@ -116,18 +116,18 @@ def _is_complete(service: Service, slots: list[Slot], before: JobStatus) -> bool
 def _failure(service: Service, slots: list[Slot], status: JobStatus, now_ms: int) -> str:
     ends_ms = ends_at_ms(service, status)
     if ends_ms is not None and now_ms >= ends_ms:
-        return f"the job has run for {service.spec.job.active_deadline_s:g} s, the most it may"
+        return f"job exceeded its deadline of {service.spec.job.active_deadline_s:g} s"
     too_many = _too_many_failures(service, (task for slot in slots for task in slot.tasks))
     if too_many:
         return too_many
     for slot in slots:
         if not is_done(slot) and (task := _given_up(slot)):
-            return f"{events.task_name(task)} was given up: {events.why_ended(task)}"
+            return f"{events.task_name(task)} will not be retried: {events.why_ended(task)}"
     return ""
 
 
 def _given_up(slot: Slot) -> Task | None:
-    """Return the task that its restart policy does not replace, if there is one."""
+    """Return the terminated task that the restart policy will not replace, if any."""
     ended = (task for task in slot.holders if is_ended(task) and not wants_to_run(task))
     return next(ended, None)
 
@@ -140,7 +140,7 @@ def _too_many_failures(service: Service, tasks: Iterable[Task]) -> str:
     if len(failed) <= limit:
         return ""
     last = max(failed, key=lambda task: task.status.since_ms)
-    return f"{len(failed)} tasks of the job have failed, the last because {events.why_ended(last)}"
+    return f"backoff limit exceeded (failed tasks: {len(failed)}); last: {events.why_ended(last)}"
 
 
 def _backoff_limit(service: Service) -> int | None:

@@ -1,7 +1,4 @@
-"""Labels as one text each, so that rows are found by them.
-
-Says whether labels are those that a selector asks for.
-"""
+"""Label selector matching, and the "key=value" strings that the store indexes labels by."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ from swarmpy.pb.specs_pb2 import (
 
 
 def selects(selector: LabelSelector, labels: Mapping[str, str]) -> bool:
-    """Say whether `labels` meet all that is asked for. A selector that asks for nothing is met."""
+    """Return whether `labels` match the selector. An empty selector matches everything."""
     return all(labels.get(key) == value for key, value in selector.labels.items()) and all(
         _meets(requirement, labels) for requirement in selector.requirements
     )
@@ -34,13 +31,13 @@ def _meets(requirement: LabelRequirement, labels: Mapping[str, str]) -> bool:
 
 
 def labels_of(spec: TaskSpec) -> Mapping[str, str]:
-    """Return what a task is selected by: its own labels, or else those of its first container."""
+    """Return the labels that select a task: its own, or else those of its first container."""
     own, containers = spec.labels, spec.containers
     return own if own or not containers else containers[0].labels
 
 
 def label_texts(spec: TaskSpec) -> Sequence[str]:
-    """Return them as one text each; asked whenever a task changes."""
+    """Return a task's labels as "key=value" strings. Called on every task change."""
     labels = labels_of(spec)
     return [label_of(key, labels[key]) for key in labels] if labels else ()
 
@@ -50,8 +47,8 @@ def label_of(key: str, value: str) -> str:
 
 
 def first_label(selector: Mapping[str, str]) -> str:
-    """Return one label that everything selected has; "" for a selector without any.
+    """Return one label that every selected object has, or "" for an empty selector.
 
-    Who looks for the tasks of a load balancer, or the other way round, begins with this one.
+    It is the index key for finding the tasks of a load balancer, and the reverse.
     """
     return label_of(*min(selector.items())) if selector else ""

@@ -1,4 +1,4 @@
-"""Whether a node takes tasks, keeps them, or gives them away."""
+"""Predicates on a node's state and availability."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from swarmpy.pb.types_pb2 import (
 
 
 def is_ready(node: Node) -> bool:
-    """Its agent holds a session."""
+    """Return whether the node's agent has a session."""
     return node.status.state == NODE_STATE_READY
 
 
 def is_down(node: Node | None) -> bool:
-    """Nothing is heard from it any more. What ran there may run on."""
+    """Return whether the node has stopped responding. Its tasks may still be running."""
     return node is not None and node.status.state == NODE_STATE_DOWN
 
 
@@ -30,12 +30,12 @@ def is_incompatible(node: Node) -> bool:
 
 
 def is_drained(node: Node) -> bool:
-    """It gives its tasks away: somebody asked for it, or its maintenance window is open."""
+    """Return whether the node is drained, by an operator or by its maintenance window."""
     return node.spec.availability == AVAILABILITY_DRAIN or node.in_maintenance
 
 
 def takes_new_tasks(node: Node) -> bool:
-    """It is ready with an engine that answers, and neither paused nor drained."""
+    """Return whether the node is ready, its engine responds, and it is not paused or drained."""
     is_paused = node.spec.availability == AVAILABILITY_PAUSE
     is_able = is_ready(node) and not node.status.engine_silence
     return is_able and not is_paused and not is_drained(node)

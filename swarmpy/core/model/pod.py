@@ -1,7 +1,7 @@
-"""Reads a pod: a task of several containers, or of one that its node looks after in place.
+"""Helpers for pods: tasks with several containers, or with one that the agent manages in place.
 
-A plain task is its one container: it starts, ends and is replaced with it. In a pod, containers
-share a sandbox (network, IPC) that outlives each of them.
+A plain task is a single container, and starts, exits and is replaced together with it. The
+containers of a pod share a sandbox (network and IPC namespaces) that outlives each of them.
 """
 
 from __future__ import annotations
@@ -18,20 +18,22 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, ContainerStatus
 
 PAUSE_IMAGE = "swarmpy-pause:2"
-"""Holds namespaces, and does nothing. Every node makes it by itself."""
+"""The image that holds a pod's namespaces and does nothing else. Each node builds it locally."""
 SANDBOX = ":sandbox"
-"""What a runtime calls the container that holds a pod's namespaces; no container has this name."""
+"""The runtime key of the pause container. No user container can have this name."""
 CARED_FOR = ("startup_probe", "readiness_probe", "liveness_probe", "post_start", "pre_stop")
 BACK_OFF_MIN_S = 10.0
 BACK_OFF_MAX_S = 300.0
 CRASHES_ALLOWED = 3
-"""So many in a row, and whoever waits for a pod to be ready need not wait any longer."""
+"""Consecutive crashes that count as a crash loop, after which callers stop waiting for
+readiness.
+"""
 GOOD_RUN_S = 600.0
-"""A run that lasts so long ends the row of failures."""
+"""A run of this length resets the count of consecutive failures."""
 
 
 def is_pod(spec: TaskSpec) -> bool:
-    """Say whether a task needs more than to be its one container."""
+    """Return whether a task needs a pod, and cannot run as a single plain container."""
     return (
         len(spec.containers) != 1
         or bool(spec.init_containers)
@@ -46,15 +48,15 @@ def _is_cared_for(container: ContainerSpec) -> bool:
 
 
 def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
-    """Yield every container of a task, those that come first, first."""
+    """Yield every container of a task, init containers first."""
     yield from spec.init_containers
     yield from spec.containers
 
 
 def container_key(spec: TaskSpec, name: str) -> str | None:
-    """Return what a runtime calls the container that people call `name`: "" in a plain task.
+    """Return the runtime key of the container called `name`. It is "" in a plain task.
 
-    Without a name it is the first. None: the task has no such container.
+    An empty name selects the first container. Return None if the task has no such container.
     """
     if not name:
         return spec.containers[0].name if is_pod(spec) else ""
@@ -64,7 +66,7 @@ def container_key(spec: TaskSpec, name: str) -> str | None:
 
 
 def back_off_s(failures: int) -> float:
-    """Return how long to wait before the next restart; the first comes at once.
+    """Return the delay before the next restart. The first restart is immediate.
 
     Source: kubelet, which waits 10 s before the second and doubles to 300 s.
     """
@@ -74,9 +76,9 @@ def back_off_s(failures: int) -> float:
 
 
 def is_restarted(spec: TaskSpec, status: ContainerStatus) -> bool:
-    """Say whether a container that has ended as `status` says is restarted in place.
+    """Return whether a container that exited with `status` is restarted in place.
 
-    One that its node killed, for want of life, is so unless the task says never.
+    A container that the agent killed as unhealthy is restarted unless the policy is `never`.
     """
     failed = bool(status.exit_code or status.killed_because)
     if status.init and not failed:
@@ -93,11 +95,11 @@ def is_restarted(spec: TaskSpec, status: ContainerStatus) -> bool:
 
 
 def crash_loop(statuses: Iterable[ContainerStatus]) -> str:
-    """Return what a container says that has crashed again and again and now waits; or ""."""
+    """Return the status message of a container that is in crash loop backoff, or ""."""
     looping = (one for one in statuses if one.failures >= CRASHES_ALLOWED and one.back_off_until_ms)
     return next((one.message for one in looping), "")
 
 
 def restarts_of(statuses: Iterable[ContainerStatus]) -> int:
-    """Return how often containers of a pod were restarted in place."""
+    """Return the total number of in-place container restarts in a pod."""
     return sum(status.restarts for status in statuses)

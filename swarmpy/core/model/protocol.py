@@ -1,4 +1,4 @@
-"""The transport protocols that a port can be of, and what people call them."""
+"""The transport protocols that a port can use, with their names and numbers."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ PROTOCOLS: Final[Mapping[str, Protocol.ValueType]] = {
     UDP: PROTOCOL_UDP,
     SCTP: PROTOCOL_SCTP,
 }
-"""By their words, which are the field's own: of /etc/protocols, Compose and nft."""
+"""Keyed by the names that /etc/protocols, Compose and nft use."""
 NUMBERS: Final[Mapping[str, int]] = {TCP: 6, UDP: 17, SCTP: 132}
-"""Of packets and sockets. Source: IANA, Protocol Numbers."""
+"""IP protocol numbers. Source: IANA, Protocol Numbers."""
 OF_NUMBER: Final[Mapping[int, str]] = {number: word for word, number in NUMBERS.items()}
 KNOWN: Final = "tcp, udp or sctp"
-"""For messages about others."""
+"""The supported protocols, for error messages."""
 
 _WORDS: Final[Mapping[int, str]] = {number: word for word, number in PROTOCOLS.items()}
 
 
 def protocol_word(protocol: int) -> str:
-    """Return what people call a protocol: "tcp". One that nobody has checked is that, too."""
+    """Return a protocol's name, such as "tcp". Unknown values default to "tcp"."""
     return _WORDS.get(protocol, TCP)

@@ -1,4 +1,4 @@
-"""Finds what a service's spec names: configs, secrets and networks, from name to id."""
+"""Resolves the config, secret and network names in a service spec to ids."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from swarmpy.pb.types_pb2 import FileReference
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What a spec can refer to: name -> id. Networks are known by their id as well."""
+    """Maps the names that a spec can refer to onto ids. A network id also maps to itself."""
 
     networks: Mapping[str, str]
     configs: Mapping[str, str]
     secrets: Mapping[str, str]
     rows: Mapping[str, File] = field(default_factory=dict)
-    """Id -> row, for whoever asks for a version or a key."""
+    """Configs and secrets by id, for resolving versions and keys."""
 
     @classmethod
     def of(
         cls, networks: Iterable[Network], configs: Iterable[Config], secrets: Iterable[Secret]
     ) -> Names:
-        """Return the names of these rows."""
+        """Build the index from these objects."""
         known = {row.spec.name: row.id for row in networks}
         rows: list[File] = [*(configs := list(configs)), *(secrets := list(secrets))]
         return cls(
@@ -44,7 +44,7 @@ class Names:
         )
 
     def by_id(self) -> dict[str, str]:
-        """Return id -> name, for people."""
+        """Return display names by id."""
         networks = {row_id: name for name, row_id in self.networks.items() if name != row_id}
         return networks | {row_id: row.spec.name for row_id, row in self.rows.items()}
 
@@ -54,7 +54,7 @@ class Names:
         secrets: Mapping[str, str],
         rows: Iterable[File] = (),
     ) -> Names:
-        """Return these names, and others before them."""
+        """Return a copy with additional files, which take precedence over the existing ones."""
         return Names(
             self.networks,
             {**self.configs, **configs},
@@ -64,7 +64,7 @@ class Names:
 
 
 def _files(rows: Iterable[Config] | Iterable[Secret]) -> dict[str, str]:
-    """Name each row as it is stored; the newest of a family also by the family's name."""
+    """Map each stored name to its id, and each family name to the id of its newest version."""
     exact: dict[str, str] = {}
     newest: dict[str, tuple[int, str]] = {}
     for row in rows:
@@ -75,20 +75,19 @@ def _files(rows: Iterable[Config] | Iterable[Secret]) -> dict[str, str]:
 
 
 def resolve_references(spec: ServiceSpec, names: Names) -> ServiceSpec:
-    """Return a copy of `spec` in which every reference to a file that does not change in place
-    carries the id of its row.
+    """Return a copy of `spec` in which every file reference, except live ones, has an id.
 
-    A reference that carries a known id already keeps it: a spec that was read and is
-    written back means the same version as before.
+    A reference that already has a known id keeps it, so a spec that is read and written back
+    still refers to the same version.
 
     Raises:
-        NotFound: one line for each name that nothing has.
-        InvalidInput: one line for each key that what is named does not have.
+        NotFound: one line for each name that does not exist.
+        InvalidInput: one line for each key that the config or secret does not have.
     """
     resolved = ServiceSpec()
     resolved.CopyFrom(spec)
     missing = [
-        f"task.networks[{i}].network: no network is named {attachment.network!r}"
+        f"task.networks[{i}].network: network {attachment.network!r} not found"
         for i, attachment in enumerate(resolved.task.networks)
         if attachment.network not in names.networks
     ]
@@ -101,9 +100,11 @@ def resolve_references(spec: ServiceSpec, names: Names) -> ServiceSpec:
             keyless.extend(_keyless(where, kind, reference, names.rows[row_id]))
     lines = [f"{spec.name}: {line}" for line in (*missing, *keyless)]
     if missing:
-        raise NotFound("\n".join(lines), remedy="create what is missing first, or correct the name")
+        raise NotFound("\n".join(lines), remedy="create the missing objects, or correct the names")
     if keyless:
-        raise InvalidInput("\n".join(lines), remedy="correct the key, or add it to what is named")
+        raise InvalidInput(
+            "\n".join(lines), remedy="correct the key, or add it to the config or secret"
+        )
     return resolved
 
 
@@ -124,7 +125,7 @@ def _placed(task: TaskSpec) -> Iterator[tuple[str, str, FileReference, bool]]:
 
 
 def _resolve(kind: str, reference: FileReference, names: Names) -> str:
-    """Fill in the id of a reference; return that of the row that it means now, or ""."""
+    """Set the reference's id. Return the id of the version it currently resolves to, or ""."""
     ids = names.configs if kind == "config" else names.secrets
     if is_live(reference):
         reference.id = ""
@@ -149,26 +150,24 @@ def _pinned(of_kind: type[File], reference: FileReference, names: Names) -> str:
 def _what_is_missing(kind: str, reference: FileReference) -> str:
     if reference.version:
         return f"{kind} {reference.name!r} has no version {reference.version}"
-    return f"no {kind} is named {reference.name!r}"
+    return f"{kind} {reference.name!r} not found"
 
 
 def _keyless(where: str, kind: str, reference: FileReference, row: File) -> Iterator[str]:
-    """Yield what is wrong when `row` does not have the key that a reference names."""
+    """Yield an error if the config or secret lacks the key that the reference names."""
     if reference.key and reference.key not in row.spec.entries:
-        there = ", ".join(sorted(row.spec.entries)) or "none: it is one file"
+        there = ", ".join(sorted(row.spec.entries)) or "none (it is a single file)"
         what = f"{kind} {reference.name!r} has no key {reference.key!r}"
-        yield f"{where}.key: {what}; its keys: {there}"
+        yield f"{where}.key: {what}; available keys: {there}"
 
 
 def task_spec(row: Service | CronJob) -> TaskSpec:
-    """Return what the tasks of a service, or of a cron job's runs, are made from."""
+    """Return the task template of a service or cron job."""
     return row.spec.task if isinstance(row, Service) else row.spec.job.task
 
 
 def files_of(specs: Iterable[ServiceSpec]) -> frozenset[str]:
-    """Return the ids of the configs and secrets that resolved specs refer to; the name of what
-    they follow in place.
-    """
+    """Return the ids of the configs and secrets that resolved specs use (names for live ones)."""
     return frozenset(file.id or file.name for spec in specs for file in file_references(spec.task))
 
 

@@ -1,4 +1,4 @@
-"""How much room a task asks its node for, and what bounds each of its containers."""
+"""Computes the resource reservations of a task and the limits of its containers."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from swarmpy.pb.types_pb2 import Resources
 
 
 def reservations_of(spec: TaskSpec) -> Resources:
-    """Return what a task reserves: its own, and on top of it what its containers do, which is the
-    sum of those that run at once, or that of the largest init container if it is more. The GPUs
-    that containers ask the engine for are reserved, too.
+    """Return a task's total reservations: its own plus those of its containers.
 
-    The answer is shared and read-only.
+    The containers count as the sum over the main containers, or as the largest init container if
+    that is greater. GPUs that containers request from the engine are reserved too.
+
+    The result may be shared and must not be modified.
     Source: https://kubernetes.io/docs/concepts/workloads/pods/init-containers/#resource-sharing
     """
     if not _says_more(spec):
@@ -38,12 +39,12 @@ def reservations_of(spec: TaskSpec) -> Resources:
 
 
 def has_gpus(spec: TaskSpec) -> bool:
-    """Say whether GPUs are kept for the containers of a task, from when they are made."""
+    """Return whether any container of the task requests GPUs, which it holds from its creation."""
     return any(map(gpus_of, spec.containers)) or any(map(gpus_of, spec.init_containers))
 
 
 def limits_of(spec: TaskSpec, container: ContainerSpec) -> Resources:
-    """Return what bounds one container: its own limits, or else its task's."""
+    """Return a container's own limits, or else those of its task."""
     return container.limits if container.HasField("limits") else spec.limits
 
 
@@ -52,7 +53,7 @@ def _most(at_once: Iterable[int], one_by_one: Iterable[int]) -> int:
 
 
 def _says_more(spec: TaskSpec) -> bool:
-    """Say whether any container reserves by itself: asked for every task that is placed."""
+    """Return whether any container has its own reservations. Called for every scheduled task."""
     for one in spec.containers:
         if one.HasField("reservations") or one.device_requests:
             return True

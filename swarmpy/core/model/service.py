@@ -1,19 +1,15 @@
-"""How the tasks of a stateful service are numbered and called.
+"""Helpers for services: modes, replica counts, job runs, Kubernetes kinds and stateful identity.
 
-    ordinal   first_ordinal, then one more each: what people see
-    slot      ordinal + 1, whatever the first ordinal is: slots count from 1
+The tasks of a stateful service are numbered and named as follows:
+
+    ordinal   counts up from first_ordinal; this is the number that users see
+    slot      ordinal + 1, whatever the first ordinal is, because slots count from 1
     name      "<service>-<ordinal>", the same for every task that ever fills the slot
 
-So a slot never changes its name, and another first ordinal takes slots away at one end and
-makes some at the other.
+A slot therefore never changes its name. Changing the first ordinal removes slots at one end of the
+range and adds slots at the other.
 
 Source: Kubernetes, StatefulSet, stable network identity and spec.ordinals.start.
-
-Which of Kubernetes' kinds a service is.
-
-What belongs to a service as it is now, and not to an earlier version or run of it.
-
-The six ways in which a service keeps tasks.
 """
 
 from __future__ import annotations
@@ -35,22 +31,22 @@ AUTOSCALED = frozenset({REPLICATED, STATEFUL})
 
 
 def mode_of(service: Service) -> str:
-    """Return one of the names above; "" when a spec says none."""
+    """Return one of the mode names above, or "" if the spec has no mode."""
     return service.spec.WhichOneof("mode") or ""
 
 
 def is_job(service: Service) -> bool:
-    """Its tasks are meant to end."""
+    """Return whether the service's tasks run to completion."""
     return mode_of(service) in JOBS
 
 
 def is_stateful(service: Service) -> bool:
-    """Its tasks have names that last."""
+    """Return whether the service's tasks have stable names."""
     return mode_of(service) == STATEFUL
 
 
 def is_bare(service: Service) -> bool:
-    """Nothing takes the place of its one task."""
+    """Return whether the service is a bare pod: a single task that is never replaced."""
     return mode_of(service) == BARE
 
 
@@ -59,7 +55,7 @@ def can_be_scaled(service: Service) -> bool:
 
 
 def size_of(service: Service) -> int | None:
-    """Return how many tasks a service asks for; None where nodes, or completions, say it."""
+    """Return the desired replica count, or None for global services and jobs."""
     match mode_of(service):
         case "replicated":
             return service.spec.replicated.replicas
@@ -72,7 +68,7 @@ def size_of(service: Service) -> int | None:
 
 
 def resize(spec: ServiceSpec, size: int) -> None:
-    """Ask for so many tasks, or for so many completions, of which those that a job has count."""
+    """Set the replica count. For a job, set the completions; those already done still count."""
     match spec.WhichOneof("mode"):
         case "stateful":
             spec.stateful.replicas = size
@@ -84,7 +80,7 @@ def resize(spec: ServiceSpec, size: int) -> None:
 
 
 def in_present_size(service: Service, spec: ServiceSpec) -> ServiceSpec:
-    """Return another spec of a service in the size it has: how many run is not what they are."""
+    """Return a copy of `spec` with the service's current scale, which is not part of a version."""
     sized = ServiceSpec()
     sized.CopyFrom(spec)
     mode = mode_of(service)
@@ -94,13 +90,13 @@ def in_present_size(service: Service, spec: ServiceSpec) -> ServiceSpec:
 
 
 def is_of_this_version(service: Service, task: Task) -> bool:
-    """Say whether `task` was made from what the service is now, in a job's present run."""
+    """Return whether `task` belongs to the service's current spec version and job run."""
     made_from = (task.spec_version, task.job_iteration)
     return made_from == (service.spec_version, service.job_iteration)
 
 
 def recorded(service: Service) -> JobStatus:
-    """Return what is recorded of the present run; an empty status when nothing is."""
+    """Return the recorded status of the current job run, or an empty status if there is none."""
     run = (service.job.spec_version, service.job.iteration)
     if run == (service.spec_version, service.job_iteration):
         return service.job
@@ -108,7 +104,7 @@ def recorded(service: Service) -> JobStatus:
 
 
 def is_over(service: Service) -> bool:
-    """Say whether the present run has completed or failed."""
+    """Return whether the current job run has completed or failed."""
     return recorded(service).state in {JOB_STATE_COMPLETE, JOB_STATE_FAILED}
 
 
@@ -134,19 +130,21 @@ _OF_MODE = {
 
 
 def kind_of(service: Service) -> str:
-    """Return the kind that a manifest gave it, else the one that its mode is nearest to."""
+    """Return the Kubernetes kind from the manifest, or else the one closest to the
+    service's mode.
+    """
     kind = service.spec.kind
     return kind if kind in API_VERSION else _OF_MODE[mode_of(service)]
 
 
 ORDINAL = "SWARMPY_ORDINAL"
-"""Tells a task its ordinal."""
+"""Environment variable with the task's ordinal."""
 TASK_NAME = "SWARMPY_TASK_NAME"
-"""Tells a task its name."""
+"""Environment variable with the task's name."""
 
 
 def wanted_slots(service: Service) -> range:
-    """Return the slots that a stateful service asks for, the lowest first."""
+    """Return the desired slots of a stateful service in ascending order."""
     mode = service.spec.stateful
     return range(mode.first_ordinal + 1, mode.first_ordinal + mode.replicas + 1)
 
@@ -160,12 +158,12 @@ def slot_of(ordinal: int) -> int:
 
 
 def is_held_back(service: Service, slot: int) -> bool:
-    """Say whether the service's partition keeps updates from a slot."""
+    """Return whether the slot is below the service's partition, and so is not updated."""
     return is_stateful(service) and ordinal_of(slot) < service.spec.stateful.partition
 
 
 def give_name(task: Task, service: Service) -> None:
-    """Write into a task of a stateful service what its slot is called."""
+    """Set a stateful task's name, hostname and identity environment variables from its slot."""
     ordinal = ordinal_of(task.slot)
     task.name = f"{service.spec.name}-{ordinal}"
     task.hostname = f"{service.spec.stateful.hostname or service.spec.name}-{ordinal}"

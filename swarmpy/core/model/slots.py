@@ -1,8 +1,8 @@
-"""Groups a service's tasks by slot: the place that one task at a time fills.
+"""Groups a service's tasks by slot: the position that one task at a time fills.
 
-A replicated service has slots 1, 2, 3...; where a service runs once on every node, each
-node is a slot. Tasks that replace each other share one. For a while it may hold two, during
-a restart or an update, so sizes are counted in slots, never in tasks.
+A replicated service has slots 1, 2, 3 and so on; a global service has one slot per node. Tasks
+that replace each other share a slot. During a restart or an update a slot may hold two tasks, so
+the size of a service is always counted in slots and never in tasks.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ SlotKey: TypeAlias = tuple[int, str]
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """All the tasks of one slot, oldest first; at least one."""
+    """All tasks of one slot, oldest first. There is at least one."""
 
     key: SlotKey
     tasks: tuple[Task, ...]
     holders: tuple[Task, ...]
-    """Those that keep it, oldest first; none when the slot is free."""
+    """The tasks that occupy the slot, oldest first. Empty if the slot is free."""
 
     @property
     def number(self) -> int:
@@ -33,12 +33,12 @@ class Slot:
 
     @property
     def node_id(self) -> str:
-        """The node it is bound to; "" for a numbered slot."""
+        """The node of a global slot, or "" for a numbered slot."""
         return self.key[1]
 
     @property
     def runs(self) -> bool:
-        """It serves now."""
+        """Whether a task that occupies the slot is ready."""
         return any(is_ready(task) for task in self.holders)
 
     @property
@@ -51,7 +51,7 @@ def key_of(task: Task) -> SlotKey:
 
 
 def slots_of(tasks: Iterable[Task]) -> list[Slot]:
-    """Return the slots of one service's tasks, in the order of their keys."""
+    """Return the slots of one service's tasks, sorted by key."""
     groups: dict[SlotKey, list[Task]] = {}
     for task in sorted(tasks, key=oldest_first):
         groups.setdefault(key_of(task), []).append(task)
@@ -62,10 +62,10 @@ def slots_of(tasks: Iterable[Task]) -> list[Slot]:
 
 
 def held_slots(tasks: Iterable[Task]) -> dict[SlotKey, Slot]:
-    """Return only the slots that some task keeps."""
+    """Return only the occupied slots."""
     return {slot.key: slot for slot in slots_of(tasks) if slot.holders}
 
 
 def oldest_first(task: Task) -> tuple[int, int, int, str]:
-    """Sort by the log: a leader's clock may be behind that of the last one, or be set back."""
+    """Sort key by Raft log order, since clocks differ between leaders and can be set back."""
     return (task.sequence, task.created_at_ms, task.start_after_ms, task.id)

@@ -1,19 +1,16 @@
-"""What a change of a task means to the loops: most changes mean nothing to most of them.
+"""Predicates on a task's lifecycle and on changes to a task.
 
-A service of ten thousand tasks changes ten thousand times while it starts, and a decision
-looks at all of its tasks. So each loop says which changes could make it decide otherwise.
+A task has two states, and both only advance. `status.state` is the observed state; terminal states
+are final. `desired_state` is set by the managers:
 
-Tells what runs from what may run: of a node that is down only what it said last is known.
+    RUNNING   run the task; the restart controller replaces it when it terminates
+    COMPLETE  it has terminated, still occupies its slot, and is not replaced
+    SHUTDOWN  stop it; it releases its slot and is kept as history
+    REMOVE    stop it and delete it
 
-Reads a task's life: what it is, what managers want of it, and what may come next.
-
-Two states tell it. `status.state` is observed: it only grows, and an end is the end.
-`desired_state` is the managers' and only grows, too:
-
-    RUNNING   run it; the restart loop replaces it when it ends
-    COMPLETE  it has ended and that is that: it keeps its slot, nothing replaces it
-    SHUTDOWN  stop it; it no longer keeps its slot, its row stays as history
-    REMOVE    stop it and forget it
+The predicates on an (old, new) pair let each controller ignore the changes that cannot affect its
+decision. That matters because a service with 10,000 tasks changes 10,000 times while it starts,
+and each decision reads all of its tasks.
 """
 
 from __future__ import annotations
@@ -36,9 +33,9 @@ FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
 
 def may_become(now: TaskState.ValueType, following: TaskState.ValueType) -> bool:
-    """Say whether a task observed in `now` may next be observed in `following`.
+    """Return whether the observed state may change from the first state to the second.
 
-    States only grow, what has ended stays as it ended, and REMOVE is only ever desired.
+    States only advance, terminal states are final, and REMOVE is only valid as a desired state.
     """
     if following == TASK_STATE_REMOVE:
         return False
@@ -46,71 +43,73 @@ def may_become(now: TaskState.ValueType, following: TaskState.ValueType) -> bool
 
 
 def is_ended(task: Task) -> bool:
-    """It runs no more and will not run again."""
+    """Return whether the task is in a terminal state."""
     return task.status.state > TASK_STATE_RUNNING
 
 
 def is_live(task: Task) -> bool:
-    """It runs, or may yet."""
+    """Return whether the task is running or may still start."""
     return not is_ended(task)
 
 
 def is_running(task: Task) -> bool:
-    """It is up; it was healthy at least once where it has a health check."""
+    """Return whether the task is RUNNING. With a health check, it has been healthy at
+    least once.
+    """
     return task.status.state == TASK_STATE_RUNNING
 
 
 def is_ready(task: Task) -> bool:
-    """It runs, and its containers say that they can do their work."""
+    """Return whether the task is running and its containers report that they are ready."""
     return is_running(task) and not task.status.unready
 
 
 def has_failed(task: Task) -> bool:
-    """It ended by itself, and not as it should."""
+    """Return whether the task failed or was rejected."""
     return task.status.state in FAILED_STATES
 
 
 def has_completed(task: Task) -> bool:
-    """It ended by itself with exit code 0."""
+    """Return whether the task exited on its own with code 0."""
     return task.status.state == TASK_STATE_COMPLETE
 
 
 def has_node(task: Task) -> bool:
-    """A node was chosen, so an agent may hold it."""
+    """Return whether the task was assigned to a node, so that an agent may have it."""
     return task.status.state >= TASK_STATE_ASSIGNED
 
 
 def wants_to_run(task: Task) -> bool:
-    """Managers want it to run, or to be replaced if it cannot."""
+    """Return whether the task should run, or be replaced if it terminates."""
     return task.desired_state <= TASK_STATE_RUNNING
 
 
 def keeps_slot(task: Task) -> bool:
-    """Its slot is filled by it, even if it has ended for good."""
+    """Return whether the task occupies its slot, which it can do even after it has terminated."""
     return task.desired_state <= TASK_STATE_COMPLETE
 
 
 def is_being_stopped(task: Task) -> bool:
-    """Managers gave it up, and it has not ended yet."""
+    """Return whether the task was asked to stop and has not terminated yet."""
     return is_live(task) and not keeps_slot(task)
 
 
 def counts_for_service(task: Task) -> bool:
-    """It serves: it is ready, and managers want it to be."""
+    """Return whether the task is ready and should keep running."""
     return is_ready(task) and wants_to_run(task)
 
 
 def since_ms(task: Task) -> int:
-    """Return since when the task is in its state, by the managers' clock.
+    """Return when the task entered its current state, on the managers' clock.
 
-    Agents' clocks may be wrong, so what they say is kept between the creation of the row and
-    its last change.
+    An agent's clock may be wrong, so the reported time is clamped between the task's creation and
+    its last update.
     """
     return max(task.created_at_ms, min(task.status.since_ms, task.updated_at_ms))
 
 
 def readiness_since_ms(task: Task) -> int:
-    """Return since when a running task is ready, or not ready, by the managers' clock."""
+    """Return when a running task's readiness last changed, on the managers' clock."""
     said_ms = task.status.readiness_since_ms
     if not said_ms:
         return since_ms(task)
@@ -118,53 +117,53 @@ def readiness_since_ms(task: Task) -> int:
 
 
 def ran_ms(task: Task) -> int:
-    """Return for how long an ended task had been RUNNING; 0 if it never was."""
+    """Return how long a terminated task was RUNNING, or 0 if it never was."""
     if not task.status.started_at_ms:
         return 0
     return max(0, task.status.since_ms - task.status.started_at_ms)
 
 
 def is_up(task: Task, node: Node | None) -> bool:
-    """Say whether a task serves, and the node that it is on is there to say so."""
+    """Return whether a task is serving on a node that is not down."""
     return counts_for_service(task) and not is_down(node)
 
 
 def within_reach(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Task]:
-    """Return those of these tasks that are on nodes that are up, by id.
+    """Return the tasks on nodes that are not down, sorted by id.
 
-    Where there is none, those on nodes that are down: they may run on, and nobody else does.
+    If there are none, return the tasks on down nodes: they may still be running, and no others are.
     """
     known = sorted((task for task in tasks if task.node_id in nodes), key=lambda task: task.id)
     return [task for task in known if not is_down(nodes[task.node_id])] or known
 
 
 def slot_is_otherwise(old: Task | None, new: Task | None) -> bool:
-    """It takes its slot, or gives it up."""
+    """Return whether the change occupies or releases a slot."""
     return _keeps(old) != _keeps(new)
 
 
 def awaits_restart(new: Task | None) -> bool:
-    """It has ended by itself, and nobody has decided yet whether it is replaced."""
+    """Return whether the task has terminated and its restart has not been decided yet."""
     return new is not None and is_ended(new) and wants_to_run(new)
 
 
 def ends(old: Task | None, new: Task | None) -> bool:
-    """It has ended just now, or is forgotten."""
+    """Return whether the change terminates or deletes the task."""
     return new is None or (is_ended(new) and not (old is not None and is_ended(old)))
 
 
 def serves_otherwise(old: Task | None, new: Task | None) -> bool:
-    """It is ready now, or is no more."""
+    """Return whether the change affects the task's readiness."""
     return _is_ready(old) != _is_ready(new)
 
 
 def is_placed(old: Task | None, new: Task | None) -> bool:
-    """It has a node now that it did not have."""
+    """Return whether the change gives the task a node that it did not have."""
     return new is not None and bool(new.node_id) and (old is None or old.node_id != new.node_id)
 
 
 def is_given_up(new: Task | None) -> bool:
-    """Its row is history, or is to be forgotten."""
+    """Return whether the task was deleted or no longer occupies its slot."""
     return new is None or not keeps_slot(new)
 
 

@@ -1,18 +1,16 @@
-"""Says which data stays behind when a node gives its tasks away.
+"""Resolves a task's mounts to volumes, and derives its node affinity from them.
 
-What is on one node keeps its tasks there: they wait. Of a volume of scope node each node has its
-own, so tasks that go elsewhere begin with an empty one.
+| scope  | volume                                                            | its tasks run |
+|--------|-------------------------------------------------------------------|---------------|
+| node   | a separate one on each node; the default for undeclared volumes   | anywhere      |
+| pinned | a single one, on the node of the first task that uses it          | on that node  |
+| slot   | one per task of a stateful service ("data-db-0"), bound likewise  | on that node  |
 
-What a task's mounts mean: which volumes it uses, and which node they keep it on.
+A volume is bound in the same transaction that assigns its first task, so a second task can never
+be placed elsewhere.
 
-| scope  | the volume                                                            | its tasks run |
-|--------|-----------------------------------------------------------------------|---------------|
-| node   | each node's own of that name; also what nobody declared               | anywhere      |
-| pinned | one, on the node where the first task with it was placed               | there         |
-| slot   | one for each task of a stateful service: "data-db-0", made likewise    | where it is   |
-
-A volume gets its node in the transaction that gives the first task with it its node (`claims`), so
-there is no moment at which a second task could be placed elsewhere.
+Draining a node leaves its data behind. Tasks with pinned or slot volumes wait for the node, and
+tasks with node-scoped volumes start elsewhere with an empty volume.
 """
 
 from __future__ import annotations
@@ -35,54 +33,55 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
 
 Find: TypeAlias = Callable[[str], Volume | None]
-"""Gives the volume of a name; none that is being removed."""
+"""Looks up a volume by name, ignoring volumes that are being removed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """One volume of one task."""
+    """A task's use of one volume."""
 
     source: str
-    """What the task's mounts call it."""
+    """The name in the task's mounts."""
     declared: Volume
-    """The row that says how it is made."""
+    """The declaration. For scope slot it is the template of the per-slot volumes."""
     name: str
-    """The volume's own."""
+    """The name of the actual volume."""
     made: Volume | None
-    """The volume; None while it was never made, of scope slot."""
+    """The actual volume, or None for a slot volume that has not been created yet."""
 
     @property
     def node_id(self) -> str:
-        """Where its tasks must run; "" is anywhere."""
+        """The node that the volume's tasks must run on, or "" for any node."""
         if self.made is None or not is_bound(self.made):
             return ""
         return self.made.node_ids[0]
 
     @property
     def is_another_s(self) -> bool:
-        """Say whether what has its name was made for another: "a-b" + "c-0" is "a" + "b-c-0"."""
+        """Whether another template produced this name: "a-b" + "c-0" equals "a" + "b-c-0"."""
         return self.made is not None and self.made.made_like not in {"", self.source}
 
     @property
     def waits_for_a_node(self) -> bool:
-        """Say whether the first task with it decides for others, too."""
+        """Whether this is an unbound pinned volume, whose first task decides the node for all."""
         return self.declared.spec.scope == VOLUME_SCOPE_PINNED and not self.declared.node_ids
 
 
 def is_bound(volume: Volume) -> bool:
-    """Say whether it is on one node, and its tasks with it."""
+    """Return whether the volume, and with it its tasks, is bound to one node."""
     return volume.spec.scope != VOLUME_SCOPE_NODE and bool(volume.node_ids)
 
 
 def is_made_for_a_slot(volume: Volume) -> bool:
-    """Say whether it is one task's, rather than how such are made."""
+    """Return whether the volume was created for a slot, as opposed to being a declaration."""
     return bool(volume.service_id)
 
 
 def mounted(spec: TaskSpec) -> Iterator[str]:
-    """Yield the names of volumes that the containers of a task mount, each once."""
+    """Yield the distinct names of the volumes that a task's containers mount."""
     seen: set[str] = set()
-    # Slices: a repeated field ends a loop by raising, which costs more than a short list.
+    # Slicing is faster: iterating over a repeated field ends with an exception, which costs more
+    # than building a short list.
     for container in spec.containers[:] + spec.init_containers[:]:
         for mount in container.mounts[:]:
             if mount.type == MOUNT_TYPE_VOLUME and mount.source and mount.source not in seen:
@@ -91,7 +90,7 @@ def mounted(spec: TaskSpec) -> Iterator[str]:
 
 
 def uses(task: Task, find: Find) -> list[Use]:
-    """Return the declared volumes that a task uses; without a name it has none of a slot's."""
+    """Return the declared volumes that a task uses. Only named tasks have slot volumes."""
     found = []
     for source in mounted(task.spec):
         declared = find(source)
@@ -106,7 +105,7 @@ def uses(task: Task, find: Find) -> list[Use]:
 
 
 def new_volume(use: Use, task: Task) -> Volume:
-    """Return the volume of one task, to be made like its declaration. Its id is empty."""
+    """Return a task's slot volume, built from its template. Its id is empty."""
     volume = Volume(
         stack_id=use.declared.stack_id,
         service_id=task.service_id,
@@ -120,19 +119,19 @@ def new_volume(use: Use, task: Task) -> Volume:
 
 @dataclass(frozen=True, slots=True)
 class Home:
-    """What a task's volumes ask of its node."""
+    """The constraints that a task's volumes put on its node."""
 
     node_id: str = ""
-    """Where they are; "" where any node will do."""
+    """The node that the volumes are bound to, or "" for any node."""
     bound_by: str = ""
-    """Their names; "" when none is anywhere yet."""
+    """The names of the bound volumes, or "" if none is bound yet."""
     drivers: tuple[str, ...] = ()
-    """Which a node's engine needs for them, but for its own."""
+    """The volume drivers that the node's engine needs, other than the built-in one."""
     conflict: str = ""
-    """Why no node suits."""
+    """Why no node can satisfy the volumes."""
 
     def ask_in(self, task: Task) -> None:
-        """Let a task that has no node yet ask for this, so that the scheduler heeds it."""
+        """Write these constraints into an unassigned task, where the scheduler reads them."""
         del task.volume_drivers[:]
         task.volume_drivers.extend(self.drivers)
         if self.node_id:
@@ -143,13 +142,13 @@ ANYWHERE = Home()
 
 
 def home_of(task: Task, used: list[Use]) -> Home:
-    """Return which node a task's volumes keep it on, and what they need there."""
+    """Return the node affinity and the drivers that a task's volumes require."""
     drivers = tuple(sorted({use.declared.spec.driver for use in used} - {"", "local"}))
     for use in used:
         if use.is_another_s:
             return Home(
-                conflict=f"volume {use.name} was made for another service; give volume "
-                f"{use.source} or this service another name"
+                conflict=f"volume {use.name} belongs to another service; rename volume "
+                f"{use.source} or this service"
             )
         if use.made is not None and use.made.candidate_node_ids and not use.made.node_ids:
             return Home(
@@ -169,14 +168,14 @@ def home_of(task: Task, used: list[Use]) -> Home:
             )
     if task.node_id not in {"", first.node_id}:
         return Home(
-            conflict=f"volume {first.name} is on node {first.node_id}, and this task is made for "
-            f"node {task.node_id}; give the volume scope node, or run one task, not one a node"
+            conflict=f"volume {first.name} is on node {first.node_id}, and this task must run on "
+            f"node {task.node_id}; use volume scope node, or do not use global mode"
         )
     return Home(first.node_id, ", ".join(use.name for use in bound), drivers)
 
 
 def misused(spec: ServiceSpec, find: Find) -> list[str]:
-    """Return the names of volumes for slots that a service mounts whose tasks have no names."""
+    """Return the slot-scoped volumes that a service mounts although it is not stateful."""
     if spec.WhichOneof("mode") == "stateful":
         return []
     declared = ((name, find(name)) for name in mounted(spec.task))
@@ -188,25 +187,26 @@ def misused(spec: ServiceSpec, find: Find) -> list[str]:
 
 
 SHARED = frozenset({"nfs", "nfs4", "cifs"})
-"""Types of what the local driver mounts that are the same on every node."""
+"""Mount types of the local driver whose data is the same on every node."""
 
 
 def what_stays(node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]) -> Iterator[Tell]:
-    """Yield an event for people; `volumes` and `tasks` are the node's."""
+    """Yield a warning about the data that a drain leaves behind. The arguments are the node's."""
     rows = [row for row in volumes if not row.removing]
     said = [
-        f"elsewhere {services} would begin with an empty volume {name}"
+        f"{services} would start with an empty volume {name} on another node"
         for name, services in begin_anew(rows, tasks).items()
     ]
     if names := sorted(row.spec.name for row in rows if is_bound(row)):
-        said.insert(0, f"tasks with {', '.join(names)} wait until it takes tasks again")
+        said.insert(0, f"tasks that use {', '.join(names)} wait until this node is active again")
     if said:
         yield of_node(node, "DataStays", "; ".join(said), warning=True)
 
 
 def begin_anew(volumes: Iterable[Volume], tasks: Iterable[Task]) -> Mapping[str, str]:
-    """Return the names of the volumes that a node's tasks use and would find empty elsewhere, and
-    whose tasks those are. Global services go nowhere else.
+    """Return the volumes that would be empty on another node, with the services that use each.
+
+    Global services are ignored, because their tasks do not move.
     """
     rows = {row.id: row for row in volumes}
     users: dict[str, set[str]] = {}

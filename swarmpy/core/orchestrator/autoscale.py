@@ -1,14 +1,14 @@
-"""Decides how many replicas a service shall have, from what its tasks use.
+"""Horizontal autoscaling: computes a service's replica count from its tasks' resource usage.
 
-    wish = replicas x (average use / aim), rounded up; of several aims the highest wish
+    recommendation = ceil(replicas x average usage / target); the highest over all targets
 
-    tolerance   within 10 % of the aim nothing is wished for
-    unknown     tasks whose use is not known are taken to use nothing when more replicas are wished
-                for, and just the aim when fewer are: they never make a wish bolder
-    window      down: the highest wish of the last five minutes; up: the lowest of its window, which
-                is no time unless told. So a short calm takes nothing away
-    pace        at most doubled, or four more, at once
-    bounds      never outside min and max
+    tolerance   usage within 10 % of the target changes nothing
+    no metrics  such tasks count as idle when scaling up and as on target when scaling down, so
+                they can only dampen a change
+    window      down: the highest recommendation of the last five minutes, so a brief dip removes
+                nothing; up: the lowest within the scale-up window, which is 0 by default
+    rate        one step at most doubles the replicas or adds four, whichever is more
+    bounds      always between min and max
 
 Source: Kubernetes, HorizontalPodAutoscaler v2, algorithm details.
 """
@@ -30,12 +30,12 @@ from swarmpy.pb.types_pb2 import AutoscaleConfig
 DEFAULT_TOLERANCE = 0.1
 DEFAULT_DOWN_WINDOW_S = 300.0
 AT_ONCE = 4
-"""So many replicas may be added at once, however few there are."""
+"""Replicas that one step may always add, however few there are."""
 
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """What a task used lately."""
+    """A task's recent resource usage."""
 
     nano_cpus: float
     memory_bytes: int
@@ -45,7 +45,7 @@ class Use:
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """How many replicas the use of a moment asks for."""
+    """The replica count that the usage at one point in time calls for."""
 
     at_ms: int
     replicas: int
@@ -53,13 +53,13 @@ class Wish:
 
 
 def is_autoscaled(service: Service) -> bool:
-    """Say whether its replicas are decided here."""
+    """Return whether the autoscaler manages the service's replica count."""
     is_scaled = service.spec.HasField("autoscale") and mode_of(service) in AUTOSCALED
     return is_scaled and not service.removing
 
 
 def wish(service: Service, tasks: Iterable[Task], uses: Mapping[str, Use], now_ms: int) -> Wish:
-    """Return what is asked for now; `uses` are by task id, where they are known."""
+    """Return the current recommendation. Usage is keyed by task id, and may be incomplete."""
     config, present = service.spec.autoscale, size_of(service) or 0
     holders = [task for task in tasks if keeps_slot(task)]
     wishes = [
@@ -75,7 +75,7 @@ def wish(service: Service, tasks: Iterable[Task], uses: Mapping[str, Use], now_m
 
 
 def decide(service: Service, wishes: Iterable[Wish], now_ms: int) -> Decision:
-    """Return the change of size that is due. `wishes` are those so far, the newest last."""
+    """Return the scaling action that is due, given the recommendations so far (newest last)."""
     config, present = service.spec.autoscale, size_of(service) or 0
     every = list(wishes)
     wanted = _within_windows(config, every, present, now_ms)
@@ -83,13 +83,13 @@ def decide(service: Service, wishes: Iterable[Wish], now_ms: int) -> Decision:
     wanted = max(config.min_replicas, min(wanted, config.max_replicas))
     if wanted == present:
         return Decision()
-    why = next((one.why for one in reversed(every) if one.why), "its bounds ask for it")
+    why = next((one.why for one in reversed(every) if one.why), "outside the min and max replicas")
     told = events.of_service(service, "Scaled", f"from {present} to {wanted} replicas: {why}")
     return Decision((SetReplicas(service.id, wanted), told))
 
 
 def window_ms(config: AutoscaleConfig) -> int:
-    """Return for how long wishes are to be remembered."""
+    """Return how long recommendations must be retained."""
     return int(max(_down_window_s(config), config.scale_up_window_s) * 1000)
 
 
@@ -98,7 +98,7 @@ class _Aim:
     name: str
     ratio: float
     field: str
-    """Of Resources, and of Use."""
+    """The field name, which is the same in `Resources` and `TaskUsage`."""
 
 
 def _wish_of(
@@ -123,7 +123,7 @@ def _wish_of(
     tolerance = config.tolerance if config.HasField("tolerance") else DEFAULT_TOLERANCE
     if abs(ratio - 1) <= tolerance:
         return present, ""
-    shown = f"its tasks use {used / reserved:.0%} of their {aim.name}, the aim is {aim.ratio:.0%}"
+    shown = f"{aim.name} utilization is {used / reserved:.0%}, target is {aim.ratio:.0%}"
     return ceil(ratio * len(holders) - 1e-9), shown
 
 
@@ -133,7 +133,7 @@ def _reserved(task: Task, field: str) -> int:
 
 
 def _within_windows(config: AutoscaleConfig, wishes: list[Wish], present: int, now_ms: int) -> int:
-    """Return the newest wish, held back by those of its window."""
+    """Return the newest recommendation, limited by the stabilization windows."""
     if not wishes:
         return present
     newest = wishes[-1].replicas

@@ -1,24 +1,23 @@
-"""Starts a run of a job whenever a schedule says so, and forgets old runs.
+"""Cron jobs: parses schedules, starts runs when they are due, and prunes old runs.
 
     considered_until          newest due           now
-    ────────┼──────x─────x───────────x──────────────┼─────x───>   the schedule's times
-            dealt with   `left out'  `a run, or it waits (Forbid), or it is too late (deadline)
+    ────────┼──────x─────x───────────x──────────────┼─────x───>   scheduled times
+            processed    `skipped'   `starts, waits (Forbid) or misses its deadline
 
-Of the times that have passed since the last look only the newest is acted on: after a time without
-a leader a cron job does not catch up with a burst of runs. A run and the note that its time was
-dealt with are written in one transaction, so no time gets two runs whoever leads.
+Only the newest of the times that passed since the last reconcile is acted on, so a period without
+a leader is not followed by a burst of runs. A run and the record that its time was processed are
+written in one transaction, so a leader change cannot start two runs for one time.
 
-Source: Kubernetes, CronJob v1; but one that was suspended does not make up for what it missed.
-
-Reads a schedule of five fields, and says when it comes.
+A schedule has five fields:
 
     minute 0-59 | hour 0-23 | day of month 1-31 | month 1-12, JAN-DEC | day of week 0-7, SUN-SAT
 
-Fields, and what happens when clocks are put forward or back, are as in Debian's cron: a time that
-is skipped comes right after the gap, one that is there twice comes once; what comes at every
-hour or minute (a field that begins with `*`) follows the hours as they pass.
+Field syntax and daylight saving time follow Debian's cron: a skipped time fires right after the
+gap, and a repeated time fires once. A schedule whose hour or minute field starts with `*` follows
+elapsed time.
 
-Source: crontab(5); cronsim, which does the arithmetic.
+Sources: Kubernetes, CronJob v1, except that a resumed cron job does not make up for missed runs;
+crontab(5); cronsim, which does the date arithmetic.
 """
 
 from __future__ import annotations
@@ -59,22 +58,22 @@ FIELDS = 5
 _SOME_TIME = datetime(2000, 1, 1, tzinfo=UTC)
 _HOUR_MS = 3600 * 1000
 _SPANS_MS = (_HOUR_MS, 32 * 24 * _HOUR_MS, 366 * 24 * _HOUR_MS)
-"""Looked through one after the other for the newest time: a long way takes no step a minute."""
+"""Look-back spans, tried in order, so that a long gap is not walked minute by minute."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Made by `parse`. Times are in milliseconds since the epoch."""
+    """A schedule returned by `parse`. Times are in milliseconds since the epoch."""
 
     expression: str
     zone: ZoneInfo
 
     def after(self, time_ms: int) -> int | None:
-        """Return the first time after `time_ms`; None when there is none in 50 years."""
+        """Return the first time after `time_ms`, or None if there is none within 50 years."""
         return next(self._times(time_ms), None)
 
     def newest(self, after_ms: int, until_ms: int) -> int | None:
-        """Return the last time in (after_ms, until_ms]; None when there is none."""
+        """Return the last time in (after_ms, until_ms], or None if there is none."""
         starts = [until_ms - span_ms for span_ms in _SPANS_MS]
         for start_ms in [start for start in starts if start > after_ms] + [after_ms]:
             newest = None
@@ -90,7 +89,7 @@ class Schedule:
         """Yield each time after `after_ms`, in order, once."""
         newest_ms = after_ms
         for moment in CronSim(self.expression, datetime.fromtimestamp(after_ms // 1000, self.zone)):
-            # Around a change of the clocks a moment may come again, or lie before the start.
+            # Around a DST change, a time may repeat or lie before the start.
             time_ms = int(moment.timestamp()) * 1000
             if time_ms > newest_ms:
                 newest_ms = time_ms
@@ -98,27 +97,27 @@ class Schedule:
 
 
 def parse(schedule: str, time_zone: str) -> Schedule:
-    """Return what a schedule means in a time zone (IANA; empty is UTC).
+    """Parse a schedule in an IANA time zone. An empty time zone is UTC.
 
     Raises:
-        InvalidInput: it is no schedule, or one that never comes; or there is no such time zone.
+        InvalidInput: the schedule is invalid or never fires, or the time zone is unknown.
     """
     expression = MACROS.get(schedule.strip().lower(), schedule.strip())
     if len(expression.split()) != FIELDS:
         raise InvalidInput(
             f"is {schedule!r}, expected five fields such as '*/5 * * * *', or one of "
             + ", ".join(MACROS),
-            remedy="write minute, hour, day of month, month, day of week",
+            remedy="give the minute, hour, day of month, month and day of week",
         )
     fault = _fault(expression)
     if fault.startswith("day") and not _fault(_in_any_month(expression)):
         raise InvalidInput(
-            f"is {schedule!r}, which never comes, expected a day that there is",
-            remedy="correct day and month",
+            f"is {schedule!r}, which never fires, expected a date that exists",
+            remedy="correct the day or the month",
         )
     if fault:
         raise InvalidInput(
-            f"is {schedule!r}, whose {fault} cannot be read, expected numbers, names, *, lists "
+            f"is {schedule!r}, whose {fault} is invalid, expected numbers, names, *, lists "
             "with ',', ranges with '-' and steps with '/'",
             remedy=f"correct the {fault}",
         )
@@ -126,7 +125,7 @@ def parse(schedule: str, time_zone: str) -> Schedule:
 
 
 def _fault(expression: str) -> str:
-    """Return which field is wrong, or that there is no such day; "" when it comes some time."""
+    """Return the name of the invalid field, "day" if the schedule never fires, or "" if valid."""
     try:
         first = next(CronSim(expression, _SOME_TIME), None)
     except CronSimError as error:
@@ -144,18 +143,18 @@ def _zone(name: str) -> ZoneInfo:
         return ZoneInfo(name or "UTC")
     except (OSError, ValueError, LookupError) as error:
         raise InvalidInput(
-            f"no time zone is called {name!r}, expected one as IANA names it: Europe/Berlin",
-            remedy="correct the name, or leave it out for UTC",
+            f"unknown time zone {name!r}, expected an IANA name such as Europe/Berlin",
+            remedy="correct the name, or omit it to use UTC",
         ) from error
 
 
 SUCCESSFUL_HISTORY = 3
 FAILED_HISTORY = 1
-"""Runs kept unless the spec says other numbers.  Source: Kubernetes."""
+"""Default numbers of finished runs to keep. Source: Kubernetes."""
 
 
 def reconcile(cron_job: CronJob, runs: Iterable[Service], now_ms: int) -> Decision:
-    """Return what is due now, and when to look again. `runs` are all its services."""
+    """Return the actions that are due and when to requeue. `runs` are all of the job's services."""
     every = list(runs)
     rows = [run for run in every if not run.removing]
     if cron_job.removing:
@@ -170,7 +169,7 @@ def reconcile(cron_job: CronJob, runs: Iterable[Service], now_ms: int) -> Decisi
 
 
 def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Service:
-    """Return a run, without an id; `scheduled_at_ms` 0 is one that somebody asked for."""
+    """Return a run without an id. `scheduled_at_ms` is 0 for a manually triggered run."""
     spec = ServiceSpec()
     spec.CopyFrom(cron_job.spec.job)
     spec.name = f"{cron_job.spec.name}-{name}"
@@ -185,25 +184,25 @@ def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Servic
 
 
 def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
-    """Return when the schedule comes next; None when it is suspended or never comes."""
+    """Return the next scheduled time, or None if the cron job is suspended or never fires."""
     if cron_job.spec.suspend or cron_job.removing:
         return None
     return parse(cron_job.spec.schedule, cron_job.spec.time_zone).after(now_ms)
 
 
 def active(runs: Iterable[Service]) -> list[Service]:
-    """Return the runs that are not over and not being removed."""
+    """Return the runs that have not finished and are not being removed."""
     return [run for run in runs if not run.removing and not is_over(run)]
 
 
 def _due(
     cron_job: CronJob, runs: Sequence[Service], due_ms: int, now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield what is to be done about the newest time that has passed."""
+    """Yield the steps for the most recent scheduled time."""
     spec, running = cron_job.spec, active(runs)
     late_ms = now_ms - due_ms
     if spec.HasField("starting_deadline_s") and late_ms > spec.starting_deadline_s * 1000:
-        why = f"the run of {events.moment(due_ms)} is left out: it could not start in time"
+        why = f"skipped the run of {events.moment(due_ms)}: it missed its starting deadline"
         left_out = events.of_cron_job(cron_job, "RunLeftOut", why, warning=True)
         yield (NoteSchedule(cron_job.id, until_ms=due_ms), left_out)
         return
@@ -215,12 +214,12 @@ def _due(
         *(RemoveService(old.id) for old in replaced),
         CreateRun(run),
         NoteSchedule(cron_job.id, until_ms=due_ms, started_ms=due_ms),
-        events.of_cron_job(cron_job, "RunStarted", f"{run.spec.name} runs"),
+        events.of_cron_job(cron_job, "RunStarted", f"started {run.spec.name}"),
     )
 
 
 def _forget(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that remove runs beyond the history that is kept."""
+    """Yield the steps that remove finished runs beyond the history limits."""
     spec = cron_job.spec
     successful = spec.successful_history if spec.HasField("successful_history") else None
     failed = spec.failed_history if spec.HasField("failed_history") else None

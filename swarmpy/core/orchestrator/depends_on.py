@@ -1,7 +1,4 @@
-"""Says which services a service still waits for before its first tasks are made.
-
-Whether services that wait for each other can start in any order at all.
-"""
+"""Evaluates `depends_on`: finds a service's unmet dependencies, and detects dependency cycles."""
 
 from __future__ import annotations
 
@@ -27,9 +24,9 @@ from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, TASK_S
 
 
 def refuse_circle(wanted: Sequence[ServiceSpec], present: Iterable[Service]) -> None:
-    """Raise InvalidInput when services as they shall be wait for themselves, be it through others.
+    """Raise InvalidInput if the desired specs would create a dependency cycle.
 
-    Of two specs of one name, the one that is wanted counts.
+    A desired spec replaces the existing service of the same name.
     """
     if not any(spec.depends_on for spec in wanted):
         return
@@ -40,7 +37,7 @@ def refuse_circle(wanted: Sequence[ServiceSpec], present: Iterable[Service]) -> 
 
 
 def check_order(specs: Iterable[ServiceSpec], faults: Faults) -> None:
-    """Note services that each wait for the next, round in a circle."""
+    """Add a validation error if the services' dependencies form a cycle."""
     order = graphlib.TopologicalSorter(
         {spec.name: [wait.service for wait in spec.depends_on] for spec in specs}
     )
@@ -50,9 +47,9 @@ def check_order(specs: Iterable[ServiceSpec], faults: Faults) -> None:
         circle: list[str] = cycle.args[1]
         faults.add(
             f"services[{circle[-1]}].depends_on",
-            "goes round in a circle: " + " -> ".join(reversed(circle)),
-            "an order to start in",
-            "remove one of these",
+            "has a dependency cycle: " + " -> ".join(reversed(circle)),
+            "a valid start order",
+            "remove one of these dependencies",
         )
 
 
@@ -65,10 +62,11 @@ def unmet(
     tasks_of: Callable[[Service], Iterable[Task]],
     node_of: Callable[[str], Node | None],
 ) -> tuple[Dependency, ...]:
-    """Return what of `depends_on` does not hold yet, in order.
+    """Return the unmet entries of `depends_on`, in order.
 
-    `find` returns the service of a name, `node_of` the node of an id. One that asks for no tasks
-    is waited for by nobody, one that nothing is named by everybody.
+    `find` looks up a service by name and `node_of` a node by id. A dependency on a service with
+    zero
+    replicas is always met; one on a service that does not exist never is.
     """
 
     def holds(condition: DependencyCondition.ValueType, other: Service) -> bool:
@@ -84,17 +82,17 @@ def unmet(
 
 
 def in_words(wait: Dependency, other: Service | None) -> str:
-    """Return what is waited for: "db is ready". `other` is the service of that name."""
+    """Describe the awaited condition: "db is ready". `other` is the service, if it exists."""
     if other is None:
-        return f"there is a service {wait.service}"
+        return f"service {wait.service} exists"
     if wait.condition == DEPENDENCY_CONDITION_COMPLETED or is_job(other):
         return f"{wait.service} has completed"
     ready = wait.condition == DEPENDENCY_CONDITION_HEALTHY
-    return f"{wait.service} {'is ready' if ready else 'runs'}"
+    return f"{wait.service} {'is ready' if ready else 'is running'}"
 
 
 def is_news(old: Task | None, new: Task | None) -> bool:
-    """Say whether somebody may have waited for this change of a task."""
+    """Return whether this task change may satisfy a dependency."""
     if new is None or new.status.state not in _AWAITED:
         return False
     if old is None or old.status.state != new.status.state:
@@ -108,7 +106,7 @@ def _holds(
     tasks: list[Task],
     up: list[Task],
 ) -> bool:
-    """`up` are those of its tasks whose nodes are heard from."""
+    """Evaluate one condition. `up` holds the tasks that are not on a down node."""
     if service.removing:
         return False
     if is_job(service):

@@ -1,9 +1,9 @@
-"""How many tasks of a service may be away at once for the sake of nodes.
+"""Disruption budgets: limit how many tasks of a service voluntary evictions may take down.
 
-A node that is drained or maintained gives its tasks away as fast as their services allow,
-and so does one whose tasks are balanced anew. What is away already, for whatever reason,
-uses the budget up; a slot that serves nobody may move for nothing. Where updates let no task be
-missing, so do nodes: as many tasks may be doubled as in an update.
+Draining, maintenance and rebalancing evict tasks only as fast as their services allow. Slots that
+are already unavailable, for any reason, count against the budget, and can be evicted without using
+more of it. If the update config allows no unavailable tasks, evictions use surge replacements, up
+to the same surge limit as an update.
 
 Source: Kubernetes, PodDisruptionBudget v1.
 """
@@ -22,20 +22,20 @@ from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 
 
 def serves(slot: Slot) -> bool:
-    """Say whether a slot has a task that serves."""
+    """Return whether the slot has a serving task."""
     return any(counts_for_service(task) for task in slot.holders)
 
 
 @dataclass(slots=True)
 class Left:
-    """What is left of a service's budgets: whoever takes from them may go on."""
+    """The unused part of a service's budgets. An eviction may proceed if it can take from it."""
 
     surges: bool
-    """A task goes on until the one in its place is ready."""
+    """Whether an evicted task keeps running until its replacement is ready."""
     doubles: int
-    """So many more slots may get a second task."""
+    """How many more slots may get a second task."""
     stops: int
-    """So many more may stop serving: one at a time also where none should and one has to."""
+    """How many more slots may become unavailable. A surge-only budget allows one as a fallback."""
 
     @classmethod
     def of(cls, service: Service, slots: Collection[Slot]) -> Left:
@@ -55,12 +55,12 @@ class Left:
 
 
 def allowance(service: Service, slots: Collection[Slot]) -> int:
-    """Return how many more of a service's slots may stop serving now."""
+    """Return how many more of a service's slots may become unavailable now."""
     return Left.of(service, slots).stops
 
 
 def _budgets(service: Service, size: int) -> tuple[int, int]:
-    """Return how many slots may have a second task, and how many none that serves."""
+    """Return (max surge, max unavailable), in slots."""
     if is_job(service):
         return 0, size
     budget = service.spec.disruption

@@ -1,26 +1,22 @@
-"""Takes tasks off nodes: each is stopped, and another one takes its place elsewhere.
+"""Evicts tasks from nodes and replaces them elsewhere, and orphans the tasks of lost nodes.
 
-What a node can no longer run moves at once. What is moved for the sake of a node, because it
-is drained or balanced, moves as fast as the service's disruption budget allows; where none of its
-tasks may be missing, each goes when another has taken over (relief.py). Moving is no restart: no
-policy is asked and nothing is delayed.
+A task must leave a node that is down, drained or removed, no longer meets its constraints, or has
+a no-execute taint that the task does not (or no longer) tolerate. Global tasks stay on a down node
+(global_mode.py). The orchestrator of the task's service performs the eviction. An eviction is not
+a restart: the restart policy and its delay do not apply.
 
-Says which nodes may run a task, and gives up tasks whose node will not tell their end.
+Involuntary evictions are immediate. Voluntary ones (drain, rebalance) respect the service's
+disruption budget. If the budget allows no unavailable tasks, a surge replacement starts first, as
+it does in an update:
 
-A task must leave a node that is down, drained or removed, that no longer meets its
-constraints, or that has a no-execute taint which it does not tolerate, or no longer. What runs
-on every node waits for one that is down (global_mode.py). The loop
-that fills the task's slot acts on that (moves.py), and the stopped task's agent reports how it
-ended. An agent that cannot report is not waited for without end: its tasks become ORPHANED
-once their node is removed, or down for a day.
+    task         RUNNING ──────────────────────────────── SHUTDOWN
+    replacement       NEW ── placed elsewhere ── ready ───│
 
-Knows who takes over from a task that leaves its node, where its service may miss none.
+A replacement that is unschedulable or does not become ready records the reason in its own task.
+The eviction stops waiting for it after the update progress deadline.
 
-    task     RUNNING ──────────────────────────────── SHUTDOWN
-    relief        NEW ── placed elsewhere ── ready ───│
-
-So does an update of such a service. A relief that no node takes, or that does not come up, says why
-in its row; after the progress deadline of an update it is waited for no longer.
+The agent of a stopped task reports its termination. If the agent cannot, the task becomes ORPHANED
+once its node is removed or has been down for a day.
 """
 
 from __future__ import annotations
@@ -53,8 +49,9 @@ from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN
 
 
 def reliefs_of(slot: Slot, task: Task) -> list[Task]:
-    """Return the tasks that were made to take over from one of the slot, the last of which may;
-    none when that is yet to be made.
+    """Return the surge replacements created for a task, the last of which may still take over.
+
+    The list is empty if a replacement still has to be created.
     """
     after = slot.tasks[slot.tasks.index(task) + 1 :]
     alike = [one for one in after if one.spec_version == task.spec_version]
@@ -62,27 +59,27 @@ def reliefs_of(slot: Slot, task: Task) -> list[Task]:
 
 
 def limit_ms(service: Service, reliefs: Iterable[Task]) -> int:
-    """Return until when these are waited for."""
+    """Return the time at which to stop waiting for these replacements."""
     return min(relief.created_at_ms for relief in reliefs) + deadline_ms(service.spec.update)
 
 
 def next_limit_ms(service: Service, slots: Iterable[Slot], now_ms: int) -> int | None:
-    """Return when the next relief has been waited for long enough; None when there is none."""
+    """Return the next future deadline of a surge replacement, or None."""
     awaited = (reliefs_of(slot, slot.holders[0]) for slot in slots if len(slot.holders) > 1)
     limits = [limit_ms(service, reliefs) for reliefs in awaited if reliefs]
     return min((limit for limit in limits if limit > now_ms), default=None)
 
 
 ORPHANED_AFTER_MS = 24 * 3600 * 1000
-"""How long a node may be down before its tasks are given up.
+"""How long a node may be down before its tasks are orphaned.
 
-Longer keeps the addresses of tasks reserved that may still run behind a broken link; shorter
-may give one address to two containers when the link heals.
+A longer time keeps the addresses of tasks reserved that may still run behind a network partition.
+A shorter one risks two containers with the same address when the partition heals.
 """
 
 
 def takes_tasks(spec: TaskSpec, node: Node) -> bool:
-    """Say whether a node without a task for `spec` should get one."""
+    """Return whether a node is eligible for a new task with this spec."""
     return (
         takes_new_tasks(node)
         and matches(spec.placement.constraints, node)
@@ -91,10 +88,10 @@ def takes_tasks(spec: TaskSpec, node: Node) -> bool:
 
 
 def must_leave(spec: TaskSpec, node: Node | None, now_ms: int, *, may_be_down: bool = False) -> str:
-    """Return why a task for `spec` cannot stay on a node; "" when it can.
+    """Return why a task cannot stay on a node, as a phrase about the node, or "" if it can.
 
-    A node of which a new leader has heard nothing yet keeps its tasks, and so does a paused
-    one. With `may_be_down`, one that is down does, too.
+    A paused node keeps its tasks, and so does a node that has not yet contacted a new leader. With
+    `may_be_down`, a down node does too.
     """
     if node is None:
         return "was removed"
@@ -111,7 +108,7 @@ def must_leave(spec: TaskSpec, node: Node | None, now_ms: int, *, may_be_down: b
 
 
 def next_leave_ms(slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int) -> int | None:
-    """Return when the next task must leave that may stay for now; None when none ever must."""
+    """Return when the next time-limited toleration expires, or None."""
     times = []
     for task in (task for slot in slots for task in slot.holders):
         node = nodes.get(task.node_id)
@@ -124,9 +121,9 @@ def next_leave_ms(slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int)
 
 
 def orphans(node_id: str, node: Node | None, tasks: Iterable[Task], now_ms: int) -> Decision:
-    """Return which of a node's tasks to give up: those that managers have stopped already.
+    """Return the actions that orphan the tasks that a lost node was asked to stop.
 
-    `node` is None when it was removed.
+    `node` is None if it was removed.
     """
     waiting = [task for task in tasks if has_node(task) and is_being_stopped(task)]
     if not waiting or (node is not None and not is_down(node)):
@@ -140,19 +137,19 @@ def orphans(node_id: str, node: Node | None, tasks: Iterable[Task], now_ms: int)
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """Why a task leaves its node."""
+    """Why a task is evicted from its node."""
 
     reason: str
     waits: bool
-    """For its service's disruption budget."""
+    """Whether the eviction is subject to the disruption budget."""
     is_of_node: bool = True
-    """All the tasks there leave, not this one alone."""
+    """Whether the cause applies to every task on the node, and not only to this one."""
 
 
 def moves(
     service: Service, slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each task that leaves its node now. `slots` are all that are wanted."""
+    """Yield a step for each task to evict now. `slots` must be all the desired slots."""
     kept = list(slots)
     due = list(_due(kept, nodes, now_ms))
     if not due:
@@ -176,7 +173,7 @@ def moves(
 def _in_turn(
     service: Service, slot: Slot, task: Task, left: Left, now_ms: int
 ) -> tuple[Action, ...]:
-    """Return what a task that serves does about leaving now; nothing while it has to wait."""
+    """Return the actions that evict a serving task within the budget, or none if it must wait."""
     if not left.surges or any(mounted(task.spec)):
         return (_stop(task), _follow(slot, task)) if left.take_stop() else ()
     reliefs = reliefs_of(slot, task)
@@ -199,7 +196,7 @@ def _follow(slot: Slot, task: Task) -> Action:
 def _due(
     slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Slot, Task, Leaving]]:
-    """Yield the tasks that must, or had better, leave their nodes, and why."""
+    """Yield the tasks that must or should leave their nodes, each with the cause."""
     known: dict[tuple[str, int], Leaving | None] = {}
     for slot in slots:
         for task in slot.holders:
@@ -225,7 +222,7 @@ def _is_evicted(task: Task) -> Leaving | None:
 
 
 def _left_before(slots: Iterable[Slot], nodes: Mapping[str, Node]) -> set[str]:
-    """Return the nodes that others left before, since they are as they are: that was told."""
+    """Return the nodes whose evictions were already reported since the node last changed."""
     return {
         task.node_id
         for slot in slots
@@ -241,12 +238,11 @@ def _event(service: Service, task: Task, node: str, leaving: Leaving) -> Action:
         return events.of_service(
             service,
             "TasksMoved",
-            f"the tasks of {service.spec.name} on {node}, which {leaving.reason}, "
-            "are started elsewhere",
+            f"rescheduling the tasks of {service.spec.name}: node {node} {leaving.reason}",
             warning=True,
         )
     return events.of_service(
         service,
         "TaskEvicted",
-        f"{events.task_name(task)} is started elsewhere than on {node}: it {leaving.reason}",
+        f"{events.task_name(task)} is evicted from {node}: it {leaving.reason}",
     )

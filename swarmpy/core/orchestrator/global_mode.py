@@ -1,7 +1,7 @@
-"""Keeps one slot of a global service filled on every node that may run it.
+"""Orchestrator for global services: keeps one task on every eligible node.
 
-What runs on a node that is down stays: nobody else could take its place, and it may well run on.
-When the node is back, its agent says what has become of it.
+A task on a down node is left alone, because no other node can replace it and it may still be
+running. When the node returns, its agent reports the task's state.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ def reconcile(
     *,
     may_start: bool = True,
 ) -> Decision:
-    """Return what brings `tasks`, all those of `service`, to one on each node of `nodes`.
+    """Return the actions that leave one task of `service` on each eligible node.
 
-    `nodes` holds all there are. A paused node keeps its task but gets no new one. While not
-    `may_start`, it fills no slot.
+    `tasks` are all of the service's tasks, and `nodes` all nodes. A paused node keeps its task but
+    gets no new one. No slot is filled unless `may_start` is true.
     """
     rows = list(tasks)
     if service.removing:
@@ -52,10 +52,10 @@ def reconcile(
 def fill(
     service: Service, slots: Mapping[str, Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each node that should have a task and has none. `slots` by node.
+    """Yield a step for each eligible node that has no task. `slots` is keyed by node id.
 
-    What still stops there, on a node that was drained, stops first: two of a kind on
-    one node would ask for the same host ports and volumes.
+    The new task waits for any task that is still stopping there, for example after a drain, because
+    both would use the same host ports and volumes.
     """
     for node in nodes.values():
         slot = slots.get(node.id)
@@ -70,9 +70,9 @@ def fill(
 
 
 def leaving(service: Service, slot: Slot, node: Node, now_ms: int) -> Iterable[Task]:
-    """Return which of those that hold a node's slot cannot stay.
+    """Return the tasks in a node's slot that must be stopped.
 
-    What had not come up when its node went down is made anew once that is back.
+    A task that was not yet running when its node went down is recreated when the node returns.
     """
     if must_leave(service.spec.task, node, now_ms, may_be_down=True):
         return slot.holders

@@ -1,10 +1,11 @@
-"""Runs jobs: services whose tasks are meant to end.
+"""Orchestrator for jobs: services whose tasks run to completion.
 
-A replicated job has `completions` slots, filled `parallelism` at a time; a global job has
-one on every node that may run it, also on nodes that come later. A slot is done when one of
-its tasks has completed. One that failed is tried again as the restart policy says, with
-back-off. How the run stands is judged in job_run.py: one that has failed stops what still
-runs and starts nothing more. A new version of the service is a new run: the old run's tasks go.
+A replicated job has `completions` slots and fills `parallelism` of them at a time. A global job
+has one slot on every eligible node, including nodes that join later. A slot is complete when one
+of its tasks has completed. Failed tasks are retried with backoff, as the restart policy allows.
+
+model/job_status.py computes the run's status. A failed run stops its remaining tasks and starts no
+more. A new version of the service is a new run, and the old run's tasks are removed.
 """
 
 from __future__ import annotations
@@ -49,9 +50,9 @@ def reconcile(
     *,
     may_start: bool = True,
 ) -> Decision:
-    """Return what brings the job forward. `tasks` are all its tasks, `nodes` all there are.
+    """Return the actions that advance the job. `tasks` are all its tasks, and `nodes` all nodes.
 
-    While not `may_start`, it does not begin.
+    The job does not start unless `may_start` is true.
     """
     rows = list(tasks)
     if service.removing:
@@ -131,7 +132,7 @@ def _fill(
 def _leave(
     service: Service, slots: list[Slot], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that take tasks off nodes they cannot stay on, and out of lost slots."""
+    """Yield the steps that evict tasks from unsuitable nodes and remove those of dropped slots."""
     if mode_of(service) == REPLICATED_JOB:
         completions = service.spec.replicated_job.completions
         for slot in slots:
@@ -151,5 +152,5 @@ def _leave(
 
 
 def _is_busy(slot: Slot) -> bool:
-    """Say whether it runs, or will: what failed and is about to be tried again counts."""
+    """Return whether the slot is running or will run, including a pending retry."""
     return not is_done(slot) and any(wants_to_run(task) for task in slot.holders)

@@ -1,4 +1,4 @@
-"""Opens and closes a node's maintenance window, in which it is drained."""
+"""Opens and closes a node's maintenance window, during which the node is drained."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from swarmpy.pb.objects_pb2 import Node, Task, Volume
 def reconcile(
     node: Node, now_ms: int, volumes: Iterable[Volume] = (), tasks: Iterable[Task] = ()
 ) -> Decision:
-    """Return whether the node's window opens or closes now, and when to look again. `volumes` and
-    `tasks` are the node's.
+    """Return the actions that open or close the window now, and when to requeue.
+
+    `volumes` and `tasks` are those on the node.
     """
     window = node.spec.maintenance
     is_open = window.starts_at_ms <= now_ms < window.ends_at_ms
@@ -27,5 +28,5 @@ def reconcile(
 
 def _event(node: Node, is_open: bool) -> Tell:
     if is_open:
-        return of_node(node, "MaintenanceBegan", "gives its tasks away: its maintenance began")
-    return of_node(node, "MaintenanceEnded", "takes tasks again: its maintenance is over")
+        return of_node(node, "MaintenanceBegan", "maintenance window started; draining the node")
+    return of_node(node, "MaintenanceEnded", "maintenance window ended; accepting tasks again")

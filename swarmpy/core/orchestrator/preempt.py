@@ -1,9 +1,9 @@
-"""Makes room for waiting tasks of a higher priority: tasks of lower ones leave a node.
+"""Preemption: evicts lower-priority tasks so that a pending higher-priority task fits.
 
-A task may displace others once the scheduler has found no node for it. It is nominated for
-the node where that costs least: the lowest priorities first, then the fewest tasks. Until it
-is placed, tasks of lower priorities keep off that node, so that nobody takes the room away.
-Nobody is displaced for a task that fits once those have gone that are leaving already.
+A task may preempt others once the scheduler has found it unschedulable. It is nominated for the
+node where preemption costs least: lowest victim priority first, then fewest victims. Until it is
+placed, lower-priority tasks are kept off that node so that they cannot take the freed capacity.
+Nothing is evicted for a task that will fit once the tasks that are already stopping are gone.
 
 Source: Kubernetes, pod priority and preemption.
 """
@@ -25,14 +25,14 @@ from swarmpy.core.scheduler.topology import Domains
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 MOVABLE = frozenset({REPLICATED, REPLICATED_JOB})
-"""Modes whose tasks find another node; those that have volumes do not."""
+"""Modes whose tasks can move to another node. Tasks with volumes are never preempted."""
 GROUPS_AT_ONCE = 20
-"""Services for whose tasks room is sought in one look: each costs a look at each node."""
+"""Limit on the groups without a solution in one decision, since each scans every node."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Cost:
-    """What it costs to make room on a node. Smaller is better."""
+    """The cost of preempting on one node. Lower is better."""
 
     highest: int
     tasks: int
@@ -45,14 +45,14 @@ class _Cost:
 
 
 def may_displace(services: Iterable[Service]) -> bool:
-    """Say whether there are different priorities at all."""
+    """Return whether the services have more than one priority."""
     return len({service.spec.task.priority for service in services}) > 1
 
 
 def reconcile(
     nodes: Iterable[Node], services: Mapping[str, Service], tasks: Iterable[Task], now_ms: int
 ) -> Decision:
-    """Return who is nominated for which node, and who leaves it for that."""
+    """Return the nominations of pending tasks and the evictions that they need."""
     rows = list(tasks)
     waiting = [task for task in rows if _seeks_room(task)]
     if not waiting:
@@ -68,7 +68,7 @@ def _seeks_room(task: Task) -> bool:
 
 
 class _Board:
-    """The nodes as they will be once everybody has left who is leaving."""
+    """A model of the nodes as they will be once all departing tasks are gone."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class _Board:
             if task.nominated_node_id != found.node_id:
                 yield (Nominate(task.id, found.node_id),)
             for victim in found.victims:
-                yield (Evict(victim.id, f"makes room for {task.service_name}", at_once=True),)
+                yield (Evict(victim.id, f"was preempted by {task.service_name}", at_once=True),)
 
     def _best(self, task: Task) -> _Cost | None:
         need = Need.of(task).among(self._domains, self._tallies.values())
@@ -117,7 +117,9 @@ class _Board:
         return min(costs, key=lambda cost: cost.order, default=None)
 
     def _cost(self, task: Task, need: Need, fits: Sequence[Filter], on: NodeTally) -> _Cost | None:
-        """Return the least that must leave a node; None when all that may is not enough."""
+        """Return the minimal victims on a node, or None if evicting all candidates is not
+        enough.
+        """
         lower = [one for one in self._movable[on.id] if one.spec.priority < task.spec.priority]
         lower.sort(key=lambda one: (one.spec.priority, -one.created_at_ms, one.id))
         gone = []

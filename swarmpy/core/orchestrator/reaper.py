@@ -1,13 +1,14 @@
-"""Forgets what is over: removed tasks, history beyond its length, removed services.
+"""Garbage collection of tasks, services, stacks and volumes.
 
-Forgets a removed stack: its networks, rules, configs and secrets, and at last itself.
+It deletes removed tasks, task history beyond the limit and removed services. For a removed stack
+it deletes the networks, other objects, configs and secrets, and finally the stack itself.
 
-When a volume goes: never by itself, unless its spec says so.
+A volume is only removed on request, or if its retention policy says so:
 
-kept      whatever becomes of tasks, services and stacks
-removing  somebody asked, or `when_deleted` or `when_scaled` says so. Each of its nodes removes
-          it from its engine and says so, also one that was away; then the row goes
-gone      no node has it any more, or those that had it are not in the swarm
+    kept      the default, whatever happens to its tasks, service or stack
+    removing  set by a user, `when_deleted` or `when_scaled`; each of its nodes removes it from the
+              engine and confirms that, including a node that was down at the time
+    deleted   no node that is still in the swarm has it
 """
 
 from __future__ import annotations
@@ -55,10 +56,10 @@ from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_REMOVE
 def decide(
     volume: Volume, nodes: Collection[str], service: Service | None, tasks: Iterable[Task]
 ) -> Decision:
-    """Return what becomes of a volume.
+    """Return the removal or deletion that is due for a volume.
 
-    `nodes` are the ids of all there are. `service`, None once it is gone, is the one whose slot's
-    it is, and `tasks` are that service's.
+    `nodes` holds the ids of all nodes. For a slot volume, `service` is its owner (None if that was
+    deleted) and `tasks` are the owner's tasks.
     """
     if volume.removing:
         if any(node_id in nodes for node_id in volume.node_ids):
@@ -87,11 +88,13 @@ Belonging: TypeAlias = Network | Config | Secret | StackRevision | Rule
 def reap_stack(
     stack: Stack, belongings: Mapping[str, Iterable[Belonging]], users: Iterable[Service | CronJob]
 ) -> Decision:
-    """Return which rows of a removed stack to delete.
+    """Return the deletions that are due for a removed stack.
 
-    `belongings` are the stack's rows by table, `users` the services and cron jobs of the whole
-    cluster. Nothing goes before the stack's own have; what another stack's uses stays until that
-    has gone, and the stack's own row with it.
+    The mapping holds the stack's objects by table, and `users` are all services and cron jobs in
+    the
+    cluster. Nothing is deleted until the stack's own services and cron jobs are gone. An object
+    that
+    another stack uses is kept until it is unused, and the stack is kept with it.
     """
     others = list(users)
     if not stack.removing or any(user.stack_id == stack.id for user in others):
@@ -120,17 +123,17 @@ def _references(task: TaskSpec) -> Iterable[tuple[str, str]]:
 
 
 def _names(row: Belonging) -> set[str]:
-    """Return all that a task may call a row by."""
+    """Return every name or id by which a task may refer to the object."""
     names = {row.id, row.spec.name}
     return {*names, family_of(row)} if isinstance(row, Config | Secret) else names
 
 
 DEFAULT_HISTORY = 5
-"""Ended tasks kept per slot, for people, unless the cluster's spec says another number."""
+"""Terminated tasks kept per slot for inspection, unless the cluster spec sets another limit."""
 
 
 def remove(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that have these tasks stopped and then forgotten."""
+    """Yield the steps that stop these tasks and mark them for deletion."""
     for task in tasks:
         if task.desired_state != TASK_STATE_REMOVE:
             yield (SetDesiredState(task.id, TASK_STATE_REMOVE),)
@@ -144,10 +147,10 @@ def reap(
     history: int,
     revisions: Iterable[Revision] = (),
 ) -> Decision:
-    """Return what to forget of a service: all its tasks when it is gone (None).
+    """Return the deletions that are due for a service. If it is None, all its tasks are removed.
 
-    `nodes` holds at least those that its tasks are on; `history` is the cluster's, 0 for the
-    default; `revisions` are the service's.
+    `nodes` must include the nodes of its tasks. `history` is the cluster's task history limit, or 0
+    for the default. `revisions` are the service's.
     """
     rows = list(tasks)
     if service is not None and service.removing and not rows:
@@ -167,11 +170,11 @@ def reap(
 
 
 def _is_over(task: Task, nodes: Mapping[str, Node]) -> bool:
-    """Say whether nobody needs the row any more.
+    """Return whether the task can be deleted.
 
-    A task that is stopped before it had a node leaves no trace. One to be removed from a node
-    that is down or gone is not waited for: should the node come back, its agent is told all
-    that it shall run, and stops the rest. But one that must be alone in its slot is waited for.
+    A task that was stopped before it had a node is not kept as history. A removed task on a down or
+    removed node is deleted without waiting: if the node returns, its agent receives the full set of
+    assignments and stops everything else. An at-most-one task on a down node is still waited for.
     """
     if keeps_slot(task) or is_ended(task):
         return task.desired_state == TASK_STATE_REMOVE
@@ -183,7 +186,9 @@ def _is_over(task: Task, nodes: Mapping[str, Node]) -> bool:
 
 
 def _too_old(slot: Slot, history: int) -> list[Task]:
-    """Return the ended tasks beyond the slot's history; never those its restart policy counts."""
+    """Return the terminated tasks beyond the history limit, except those the restart
+    policy needs.
+    """
     ended = [
         task
         for task in slot.tasks

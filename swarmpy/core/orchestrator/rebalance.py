@@ -1,12 +1,12 @@
-"""Which tasks had better run elsewhere: nodes have come, or come back, since they were placed.
+"""Rebalancing: finds tasks to move after nodes have joined or recovered.
 
-A task moves only where that makes the service more even, on the first of these that tells
-the two nodes apart: the values that the service is spread over, in their order, then the
-nodes by tasks of the service, then the nodes by all their tasks. Even means that counts
-differ by at most one, so a plan that was carried out leaves nothing for the next.
+A task moves only if that improves the balance on the first criterion that distinguishes the two
+nodes: the service's spread keys in order, then the service's tasks per node, then all tasks per
+node. Balanced means that the counts differ by at most one, so a completed plan leaves nothing for
+the next one to move.
 
-Left where they are: tasks of services that are packed rather than spread, or being updated,
-those that must be near to others or have volumes, and those that their mode binds to a node.
+These tasks never move: those of binpacked services or services being updated, those with a
+required affinity or with volumes, and those that their service mode ties to a node.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from swarmpy.core.update.update import SETTLED
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING
 
-REASON = "is spread better elsewhere"
+REASON = "is being rebalanced"
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A task, and the node where it had better run."""
+    """A task and the node that it should move to."""
 
     task: Task
     to_node_id: str
@@ -43,7 +43,7 @@ class Move:
 def plan(
     nodes: Iterable[Node], tasks: Iterable[Task], around: Around, now_ms: int
 ) -> Iterator[Move]:
-    """Yield moves, each on top of those before it, that of the most uneven service first."""
+    """Yield moves, most unbalanced service first. Each assumes that the earlier ones are done."""
     rows = list(tasks)
     if any(_is_under_way(task) for task in rows):
         return
@@ -76,7 +76,7 @@ def _is_spread(service: Service, around: Around) -> bool:
 def _even_out(
     own: Sequence[Task], tallies: Mapping[str, NodeTally], around: Around
 ) -> Iterator[Move]:
-    """Yield the moves of one service's tasks until none makes it more even."""
+    """Yield moves for one service until no move improves its balance."""
     staying = {task.id: task for task in own if not _is_tied(task)}
     while staying:
         crowded = max(staying.values(), key=lambda task: _crowd(task, tallies))
@@ -88,19 +88,19 @@ def _even_out(
 
 
 def _is_tied(task: Task) -> bool:
-    """Say whether a task has a reason to be where it is: others, or its data."""
+    """Return whether a required affinity or a volume ties the task to its node."""
     return must_be_near(task) or any(mounted(task.spec))
 
 
 def _crowd(task: Task, tallies: Mapping[str, NodeTally]) -> tuple[int, ...]:
-    """Return what makes a task the one to move: it is where most others are."""
+    """Return a sort key that is highest for the task in the most crowded location."""
     on = tallies[task.node_id]
     values = (_count(task, key, value_of(key, on.node), tallies) for key in _keys(task))
     return (*values, on.by_service.get(task.service_id, 0), on.tasks, task.slot)
 
 
 def _move(task: Task, tallies: Mapping[str, NodeTally], around: Around) -> Move | None:
-    """Return where a task had better run; the tallies are then as if it did."""
+    """Return a better node for the task, if any, and update the node infos as if it had moved."""
     on = tallies[task.node_id]
     on.remove(task)
     placed = next(place([_as_waiting(task)], tallies, around), None)
@@ -122,9 +122,9 @@ def _as_waiting(task: Task) -> Task:
 
 
 def _evens(task: Task, on: NodeTally, to: NodeTally, tallies: Mapping[str, NodeTally]) -> bool:
-    """Say whether it is worth it: the tallies count the task on `to`, and not on `on`.
+    """Return whether the move improves the balance. The task is already counted at the target.
 
-    More even is: where it goes there are, with it, at most as many as were where it was.
+    It does if the target, with the task, has no more tasks than the source has without it.
     """
     for key in _keys(task):
         from_value, to_value = value_of(key, on.node), value_of(key, to.node)
@@ -140,7 +140,7 @@ def _evens(task: Task, on: NodeTally, to: NodeTally, tallies: Mapping[str, NodeT
 
 
 def _keys(task: Task) -> list[str]:
-    """Return what the service is spread over, most important first."""
+    """Return the service's spread keys, most significant first."""
     placement = task.spec.placement
     return [*placement.spread, *(one.topology_key for one in placement.topology_spread)]
 
@@ -154,5 +154,5 @@ def _count(task: Task, key: str, value: str, tallies: Mapping[str, NodeTally]) -
 
 
 def first(moves: Iterable[Move], most: int) -> list[Move]:
-    """Return at most so many moves; the plan is made no further."""
+    """Return the first moves up to the limit, without computing the rest of the plan."""
     return list(islice(moves, most))

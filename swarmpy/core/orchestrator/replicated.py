@@ -1,8 +1,7 @@
-"""Keeps `replicas` slots of a replicated service filled.
+"""Orchestrator for replicated services: keeps `replicas` slots filled.
 
-It counts slots, not tasks: a slot is filled while a task keeps it, running or not. What
-happens within a filled slot is for others to decide (see README.md), except that a task
-leaves a node that it cannot stay on.
+It counts slots and not tasks: a slot is filled while a task occupies it, running or not. Apart
+from evictions, other controllers decide what happens within a filled slot (see ../README.md).
 
 Source: moby/swarmkit design/orchestrators.md.
 """
@@ -29,9 +28,10 @@ def reconcile(
     *,
     may_start: bool = True,
 ) -> Decision:
-    """Return what brings `tasks`, all those of `service`, to what it asks for.
+    """Return the actions that bring `service` to its desired replica count.
 
-    `nodes` holds at least those that tasks are on. While not `may_start`, it fills no slot.
+    `tasks` are all of its tasks, and `nodes` must include their nodes. No slot is filled unless
+    `may_start` is true.
     """
     rows = list(tasks)
     if service.removing:
@@ -67,10 +67,10 @@ def _fill(
 
 
 def _surplus(held: Iterable[Slot], number: int) -> list[Slot]:
-    """Return the `number` slots that will be missed least.
+    """Return the `number` slots to remove when scaling down.
 
-    First those that do not run, then those on the nodes that run the most of them, then the
-    highest numbers: the first replica is often the one that others know by name.
+    Unavailable slots go first, then those on the most crowded nodes, then the highest numbers,
+    because clients often know the first replica by name.
     """
     if number <= 0:
         return []

@@ -1,23 +1,23 @@
-"""Replaces tasks that ended by themselves, as their restart policy allows.
+"""Applies the restart policy: replaces tasks that terminated on their own.
 
-    condition     any (default): whatever the exit code; on-failure; none
-    delay         before the first restart; unless set that comes at once, and the second after
-                  0.25 s. The replacement is made and prepared at once and started when the
-                  delay is over. A task that could not even be prepared is replaced after the
-                  delay: an image that is missing would otherwise be asked for again and again
-    back-off      the delay doubles with each failure in a row, up to max_delay, which is
-                  300 s unless set; a task that stayed up for 60 s ends the row
-    max_attempts  restarts of one slot, 0 without end; only those within the window before
-                  the last end count, or all when there is no window
-    a job's limit failed tasks of its whole run (job_run.py)
-    a bare task   is never replaced, whatever its policy (bare.py)
+    condition     any (the default, regardless of the exit code), on-failure or none
+    delay         before the first restart. By default the first is immediate and the second waits
+                  0.25 s. The replacement is created and prepared at once, and starts after the
+                  delay. A rejected task is only replaced after the delay; otherwise a missing
+                  image would be pulled in a tight loop
+    backoff       the delay doubles with each consecutive failure, up to max_delay (300 s by
+                  default); it resets when a task stays up for 60 s
+    max_attempts  restarts per slot, 0 for unlimited; with a window, only those within the window
+                  before the latest termination count
+    jobs          are also limited by the failed tasks of the whole run (model/job_status.py)
+    bare tasks    are never replaced, whatever their policy (standalone.py)
 
-Everything is read from the slot's tasks, of the same version of the service: a delay is
-`start_after_ms` of the replacement, a count is a count of rows. So a new leader goes on where
-the last one stopped. What a policy must see is kept (`history_needed`).
+All state is derived from the slot's tasks of the same service version: a delay is the
+replacement's `start_after_ms`, and a count is a number of stored tasks. A new leader therefore
+continues where the previous one stopped. The reaper keeps the tasks needed (`history_needed`).
 
-An ended task either gets a replacement and SHUTDOWN, or is left as it is with COMPLETE: it
-keeps its slot, and only an update fills the slot again.
+A terminated task either gets a replacement and the desired state SHUTDOWN, or gets COMPLETE. In
+that case it keeps its slot, and only an update fills the slot again.
 """
 
 from __future__ import annotations
@@ -52,18 +52,18 @@ from swarmpy.pb.types_pb2 import (
 )
 
 SECOND_DELAY_S = 0.25
-"""Where no delay is given. Longer costs those who serve, shorter those who run beside a crash."""
+"""The default base delay. Longer costs availability; shorter puts more load on the node."""
 DEFAULT_MAX_DELAY_S = 300.0
 STAYED_UP_MS = 60_000
-"""How long a task runs before its end is no failure "in a row" with the one before."""
+"""A task that runs this long resets the count of consecutive failures."""
 
 
 def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
-    """Return what to do about the ended tasks of `service`."""
+    """Return the restart decisions for the terminated tasks of `service`."""
     if service.removing:
         return Decision()
     rows = list(tasks)
-    of_all = no_more_tries(service, rows) or ("its service is bare" if is_bare(service) else "")
+    of_all = no_more_tries(service, rows) or ("it is a bare pod" if is_bare(service) else "")
     ended = [
         _Ended(task, before, _refusal(task, before) or of_all, slot.tasks)
         for slot in slots_of(rows)
@@ -78,13 +78,13 @@ def restart(service: Service, tasks: Iterable[Task], now_ms: int) -> Decision:
 
 
 def may_end(service: Service, task: Task) -> bool:
-    """Say whether exit code 0 is a good end for this task, not one more restart."""
+    """Return whether exit code 0 completes this task, as opposed to causing a restart."""
     meant_to = is_job(service) or is_bare(service)
     return meant_to or task.spec.restart.condition != RESTART_CONDITION_ANY
 
 
 def history_needed(policy: RestartPolicy) -> int:
-    """Return how many ended tasks of a slot must be kept, so that counts are right."""
+    """Return how many terminated tasks per slot must be kept to evaluate the policy."""
     if policy.condition == RESTART_CONDITION_NONE:
         return 0
     doublings = max(0, ceil(log2(_max_delay_s(policy) / _delay_s(policy))))
@@ -92,7 +92,7 @@ def history_needed(policy: RestartPolicy) -> int:
 
 
 def delay_ms(policy: RestartPolicy, failures: int) -> int:
-    """Return how long to wait after so many failures in a row, at least one."""
+    """Return the restart delay after `failures` consecutive failures (at least 1)."""
     waits = failures - _at_once(policy)
     if not waits:
         return 0
@@ -102,23 +102,23 @@ def delay_ms(policy: RestartPolicy, failures: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _Ended:
-    """An ended task that somebody has yet to decide on."""
+    """A terminated task whose restart has not been decided yet."""
 
     task: Task
     before: list[Task]
     refusal: str
-    """Why it is not to be restarted, or ""."""
+    """Why it must not be restarted, or ""."""
     in_slot: tuple[Task, ...]
     """Every task of its slot."""
 
     @property
     def failures(self) -> int:
-        """How often in a row, with this time."""
+        """The number of consecutive failures, including this one."""
         return _in_a_row([*self.before, self.task])
 
     @property
     def due_ms(self) -> int:
-        """When to decide; 0 is at once."""
+        """When to decide, or 0 for immediately."""
         if self.task.status.state != TASK_STATE_REJECTED or self.refusal:
             return 0
         return since_ms(self.task) + delay_ms(self.task.spec.restart, self.failures)
@@ -141,9 +141,9 @@ def _settle(service: Service, ended: _Ended, now_ms: int) -> tuple[Action, ...]:
 
 
 def _before(task: Task, older: Iterable[Task]) -> list[Task]:
-    """Return the ended tasks that this one's policy looks at, oldest first.
+    """Return the earlier terminated tasks that count for this task's policy, oldest first.
 
-    Tasks that a manager stopped are no failures and not among them.
+    Tasks that a manager stopped are not failures and are excluded.
     """
     return [
         other
@@ -157,14 +157,14 @@ def _refusal(task: Task, before: list[Task]) -> str:
     """Return why the policy does not allow another restart, or ""."""
     policy = task.spec.restart
     if policy.condition == RESTART_CONDITION_NONE:
-        return "its restart condition is none"
+        return "the restart condition is none"
     if not policy.max_attempts:
         return ""
     oldest_ms = since_ms(task) - int(policy.window_s * 1000) if policy.window_s else 0
     attempts = sum(since_ms(other) >= oldest_ms for other in before)
     if attempts < policy.max_attempts:
         return ""
-    return f"it was restarted {attempts} times, the most its policy allows"
+    return f"the restart limit was reached (attempts: {attempts})"
 
 
 def _in_a_row(ended: Iterable[Task]) -> int:
@@ -175,7 +175,7 @@ def _in_a_row(ended: Iterable[Task]) -> int:
 
 
 def _at_once(policy: RestartPolicy) -> int:
-    """Return how many restarts in a row do not wait at all."""
+    """Return how many consecutive restarts have no delay."""
     return 0 if policy.delay_s else 1
 
 
@@ -190,11 +190,11 @@ def _max_delay_s(policy: RestartPolicy) -> float:
 def _restarting(task: Task, wait_ms: int, failures: int) -> Action:
     row = "" if failures == 1 else f" ({failures} times in a row)"
     when = f"in {events.seconds(wait_ms)}" if wait_ms else "now"
-    message = f"{events.why_ended(task)}{row}; it is restarted {when}"
+    message = f"{events.why_ended(task)}{row}; restarting {when}"
     failed = has_failed(task)
     return events.of_task(task, "TaskFailed" if failed else "TaskEnded", message, warning=failed)
 
 
 def _gave_up(task: Task, refusal: str) -> Action:
-    message = f"{events.why_ended(task)}; it is not restarted: {refusal}"
+    message = f"{events.why_ended(task)}; not restarting: {refusal}"
     return events.of_task(task, "RestartGivenUp", message, warning=True)

@@ -1,8 +1,8 @@
-"""Makes the one task of a bare service, and lets it end with its node.
+"""Orchestrator for bare services: creates their single task and never replaces it.
 
-Nothing takes its place: not when it has ended, and not when it had to leave its node. Of a node
-that is down it may still be running, so it is left as it is. Another version of the service is
-another task (rollout/), or, where the one before is over, made here.
+The task is not replaced when it terminates or is evicted. On a down node it may still be running,
+so it is left alone. A new version of the service gets a new task, from a rolling update (update/)
+or, if the previous task no longer occupies the slot, from this module.
 
 Source: Kubernetes, Pod lifecycle: a Pod that no controller owns.
 """
@@ -34,7 +34,7 @@ def reconcile(
     *,
     may_start: bool = True,
 ) -> Decision:
-    """Return what `service` still asks for. `nodes` holds at least those that tasks are on."""
+    """Return the actions for a bare service. `nodes` must include the nodes of its tasks."""
     rows = list(tasks)
     if service.removing:
         return take(remove(rows))
@@ -57,7 +57,7 @@ def _leave(
             continue
         why = must_leave(task.spec, node, now_ms)
         if why:
-            said = f"it is stopped, and nothing takes its place: its node {why}"
+            said = f"stopped without a replacement: its node {why}"
             yield (
                 SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
                 events.of_task(task, "TaskStopped", said, warning=True),

@@ -1,14 +1,14 @@
-"""Keeps the slots of a stateful service filled, each by one task at a time, in order.
+"""Orchestrator for stateful services: fills slots in order, with at most one task each.
 
-    ordered    slot n + 1 is filled when all before it are ready; of slots too many the highest
-               goes first, and the next when nothing of it runs any more
-    parallel   all at once
+    ordered    slot n + 1 is filled once all lower slots are ready; scaling down stops the highest
+               slot first, and the next one when nothing runs in it any more
+    parallel   all slots at once
 
-A slot is ready while a task of it runs (and is healthy), or has ended well where it may.
+A slot is ready while its task is running and healthy, or has completed where that is allowed.
 
-A new task in a slot waits until the others of the slot are known to have ended (one_at_a_time.py).
-A task whose data is on its node stays there while that is down: nothing could take its place
-elsewhere, and it may well be running.
+A new task waits until the other tasks of its slot are known to have terminated (stop_first.py). A
+task with data on its node stays there while the node is down: it cannot be replaced elsewhere, and
+it may still be running.
 
 Source: Kubernetes, StatefulSet, deployment and scaling guarantees.
 """
@@ -39,10 +39,10 @@ def reconcile(
     may_start: bool = True,
     bound: Collection[str] = (),
 ) -> Decision:
-    """Return what brings `tasks`, all those of `service`, to what it asks for.
+    """Return the actions that bring `service` to its desired slots.
 
-    `nodes` holds at least those that tasks are on, `bound` the ids of tasks whose data is on their
-    node. While not `may_start`, it fills no slot.
+    `tasks` are all of its tasks, and `nodes` must include their nodes. `bound` holds the ids of the
+    tasks whose data is on their node. No slot is filled unless `may_start` is true.
     """
     rows = list(tasks)
     if service.removing:
@@ -77,7 +77,7 @@ def _fill(service: Service, slots: Mapping[int, Slot]) -> Iterator[tuple[Action,
 
 
 def _task_for(service: Service, number: int, slots: Iterable[Slot]) -> Task:
-    """Return a task as the service asks for it now; where updates are held back, as others are."""
+    """Return a new task for the slot. Below the partition it copies the older version's spec."""
     if is_held_back(service, number):
         for task in (task for slot in slots for task in slot.holders):
             if is_held_back(service, task.slot) and not is_current(service, task):
@@ -89,7 +89,9 @@ def _task_for(service: Service, number: int, slots: Iterable[Slot]) -> Task:
 
 
 def _shrink(service: Service, surplus: Iterable[Slot]) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that stop slots, the highest first, and forget those where nothing runs."""
+    """Yield the steps that stop surplus slots, highest first, and remove those that have
+    stopped.
+    """
     for slot in sorted(surplus, key=lambda slot: -slot.number):
         live = [task for task in slot.tasks if is_live(task)]
         if not live:

@@ -1,26 +1,24 @@
-"""Hands a slot over: a task made to wait starts once those before it have ended.
+"""Stop-first replacement: a new task starts once its predecessors in the slot have terminated.
 
-    old   RUNNING ───── SHUTDOWN asked ──── drained, stopped │
-    new          NEW ── placed, image fetched, container made │ start
+    old   RUNNING ───── SHUTDOWN requested ──── drained, stopped │
+    new          NEW ── placed, image pulled, container created  │ start
 
-Where two must never run at once, the wait has no limit and an agent is waited for that cannot
-tell (one_at_a_time.py).
+The wait is stored in the task (`stop_first`, `start_after_ms`), so it survives a leader change. It
+has a deadline, so an agent that never reports the termination only delays the start.
 
-The wait is in the row (`stop_first`, `start_after_ms`), so a new leader goes on with it, and
-it has a limit: an agent that does not tell of the end delays the start, no more.
+Named tasks, such as those of a stateful service, have an at-most-one guarantee, so their wait has
+no deadline:
 
-Lets at most one task of a stateful service's slot run, whatever happens to nodes.
+    old   RUNNING ── SHUTDOWN requested ── node down ── ... ── known to have terminated │
+    new          NEW ── placed, prepared ── waits indefinitely                          │ start
 
-    old   RUNNING ── SHUTDOWN asked ─── node down ─── ... ─── known to have ended │
-    new          NEW ── placed, made ready ── waits without limit                  │ start
+A task is known to have terminated when its agent reports that, or when it is orphaned because its
+node was removed or has been down for a day (eviction.py). An operator who knows that the node is
+gone can proceed at once with `swarmpy node rm --force`.
 
-A task is known to have ended when its agent says so, or when it was given up: its node was
-removed, or has been down for a day (enforce.py). `swarmpy node rm --force` is how an operator who
-knows better goes on at once.
-
-The wait is in the row, as in handover.py, but without an end. Whoever makes a task for a slot
-asks `waiting`; only `handover.starts` ends a wait, for one task of a slot at a time. A task that
-has never been let start cannot run, so nobody waits for it.
+Code that creates a task for a slot must call `hold_for_predecessors`. Only `start_steps` ends the
+wait, for one task of a slot at a time. A task that is still held cannot be running, so no other
+task waits for it.
 """
 
 from __future__ import annotations
@@ -34,11 +32,11 @@ from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_READY
 
 UNTIL_TOLD_MS = 1 << 53
-"""As `start_after_ms`: not before managers write another time."""
+"""A `start_after_ms` value that holds the task until the managers set a real time."""
 
 
 def is_alone(task: Task) -> bool:
-    """Say whether no other task of its slot may run beside it."""
+    """Return whether the task must never run at the same time as another task of its slot."""
     return bool(task.name)
 
 
@@ -47,12 +45,14 @@ def waits_until_told(task: Task) -> bool:
 
 
 def may_run(task: Task) -> bool:
-    """Say whether a node may be running it, or about to."""
+    """Return whether a node may be running the task, or be about to start it."""
     return has_node(task) and is_live(task) and not waits_until_told(task)
 
 
 def waiting(task: Task, others: Iterable[Task]) -> Task:
-    """Return a new task; it waits if it has to be alone and one of its slot's others may run."""
+    """Return the new task, held if it is at-most-one and another task of its slot may be
+    running.
+    """
     if is_alone(task):
         if any(may_run(other) for other in others):
             task.start_after_ms, task.stop_first = UNTIL_TOLD_MS, True
@@ -63,11 +63,11 @@ def waiting(task: Task, others: Iterable[Task]) -> Task:
 
 DEFAULT_STOP_GRACE_S = 10.0
 SLACK_S = 60.0
-"""How much longer than its own grace a stopping task is waited for."""
+"""How long to wait for a stopping task beyond its own grace period."""
 
 
 def limit_ms(stopping: Iterable[Task], now_ms: int) -> int:
-    """Return until when to wait for these tasks to end, if they were asked now."""
+    """Return the deadline for these tasks to terminate if they are asked to stop now."""
     longest_s = max((_stop_s(task) for task in stopping), default=0.0)
     return now_ms + int((longest_s + SLACK_S) * 1000)
 
@@ -75,10 +75,9 @@ def limit_ms(stopping: Iterable[Task], now_ms: int) -> int:
 def starts(
     tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each task of one service that has waited long enough.
+    """Yield a step for each waiting task of one service that may now start.
 
-    A task on a node that is down or gone is not waited for: it serves nobody any more. But where
-    a task must be alone in its slot, every other one is.
+    A predecessor on a down or removed node gets no traffic, so only at-most-one tasks wait for it.
     """
     for slot in slots_of(tasks):
         if is_alone(slot.tasks[-1]):
@@ -104,7 +103,7 @@ def _waits(task: Task, now_ms: int) -> bool:
 
 
 def _can_tell(task: Task, nodes: Mapping[str, Node]) -> bool:
-    """Say whether an agent will report the task's end."""
+    """Return whether an agent will report the task's termination."""
     node = nodes.get(task.node_id)
     return node is not None and node.status.state != NODE_STATE_DOWN
 

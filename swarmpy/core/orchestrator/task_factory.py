@@ -1,6 +1,6 @@
-"""Makes tasks: from what a service asks for now, or in the place of another task.
+"""Builds tasks, either from a service's current spec or as the replacement of another task.
 
-A task's id, sequence and times stay empty here: they are filled in where it is stored.
+The id, sequence number and timestamps are left empty and are set when the task is stored.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 COMPLETION_INDEX = "JOB_COMPLETION_INDEX"
-"""Tells a task of a job which of its completions it is, from 0 on.  Source: Kubernetes, Job."""
+"""Environment variable with a job task's completion index, from 0. Source: Kubernetes, Job."""
 
 
 def new_task(
@@ -33,12 +33,13 @@ def new_task(
     start_after_ms: int = 0,
     stop_first: bool = False,
 ) -> Task:
-    """Return a task as `service` asks for it now, for a slot's number or for a node.
+    """Return a task with the service's current spec, for a numbered slot or for a node.
 
-    It is not to start before `start_after_ms`; with `stop_first` that is only the limit of
-    its wait for the tasks before it in its slot.
+    The task does not start before `start_after_ms`. With `stop_first`, that time is only the
+    deadline
+    of its wait for its predecessors in the slot.
     """
-    assert bool(slot) != bool(node_id), "a task fills a numbered slot or a node's"
+    assert bool(slot) != bool(node_id), "a task needs exactly one of slot and node_id"
     task = Task(
         spec=service.spec.task,
         service_id=service.id,
@@ -66,7 +67,7 @@ def new_task(
 
 
 def new_tasks(service: Service, slots: Iterable[int]) -> Iterator[Task]:
-    """Yield a task for each slot of a replicated service: they differ in its number alone."""
+    """Yield a task for each slot of a replicated service. They differ only in the slot number."""
     first: Task | None = None
     for slot in slots:
         if first is None:
@@ -78,7 +79,7 @@ def new_tasks(service: Service, slots: Iterable[int]) -> Iterator[Task]:
 
 
 def successor(task: Task, *, start_after_ms: int = 0) -> Task:
-    """Return a task that does the same as `task` in its slot, whatever its service has become.
+    """Return a replacement with the same spec and slot as `task`, even if the service has changed.
 
     Only a rollout moves a slot to another spec.
     """
@@ -105,21 +106,21 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
 
 
 def _first_state(task: Task) -> TaskState.ValueType:
-    """A task knows its ports from the start: without networks and volumes it needs only a node."""
+    """Return NEW if the task needs the allocator for networks or volumes, and PENDING otherwise."""
     needs_more = bool(task.spec.networks) or any(mounted(task.spec))
     return TASK_STATE_NEW if needs_more else TASK_STATE_PENDING
 
 
 def may_make_tasks(service: Service) -> bool:
-    """Say whether a new task would know its ports."""
+    """Return whether the service is not being removed and its ports are allocated."""
     return not service.removing and (not service.spec.endpoint.ports or is_allocated(service))
 
 
 def is_current(service: Service, task: Task) -> bool:
-    """Say whether `task` is what a new task of `service` would be.
+    """Return whether `task` is equivalent to a new task of `service`.
 
-    What counts is what it runs, not when it was made: after a rollback the tasks that were
-    never updated are right as they are.
+    This compares specs and not versions, so after a rollback the tasks that were never updated are
+    already up to date.
     """
     if task.spec_version != service.spec_version and not (
         task.spec == service.spec.task and runs_pinned_digests(service, task)
@@ -129,7 +130,7 @@ def is_current(service: Service, task: Task) -> bool:
 
 
 def _bound(ports: Iterable[PortConfig]) -> set[tuple[int, int, int, str]]:
-    """Return what of the ports a running container cannot change."""
+    """Return the port settings that cannot change on a running container."""
     return {
         (port.protocol, port.target, port.published, port.address)
         if port.mode == PUBLISH_MODE_HOST

@@ -1,1 +1,1 @@
-"""Which node runs a task: filters say where it may run, spread says where it runs best."""
+"""Assigns tasks to nodes: filters find the feasible nodes, and scoring picks the best one."""

@@ -1,4 +1,4 @@
-"""What tasks say of other services: whom they run near to, and whom they keep away from."""
+"""Inter-service affinity terms and topology spread rules, in hashable form."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from swarmpy.pb.types_pb2 import TaskAffinity
 
 
 class Term(NamedTuple):
-    """One wish. Near is: on a node with the same value of the key."""
+    """An affinity or anti-affinity term. Nodes with the same value of `key` form one domain."""
 
     service: str
-    """A name; or, when it is empty, the labels tell."""
+    """The name of the selected service. If it is empty, `labels` select the services."""
     labels: tuple[tuple[str, str], ...]
     key: str
     is_anti: bool
     weight: int
-    """0: required."""
+    """The weight of a preferred term, or 0 for a required one."""
 
     def selects(self, service: Service) -> bool:
-        """Say whether it is about the tasks of this service."""
+        """Return whether the term selects the tasks of this service."""
         spec = service.spec
         if self.service:
             return spec.name == self.service
@@ -33,14 +33,14 @@ class Term(NamedTuple):
 
     @property
     def whom(self) -> str:
-        """Whose tasks it is about, for people."""
+        """A description of the selected services, for messages."""
         if self.service:
             return self.service
         return "services with " + " and ".join(f"{name}={value}" for name, value in self.labels)
 
 
 class SkewRule(NamedTuple):
-    """How much the numbers of tasks may differ between the values of a key."""
+    """A topology spread rule: how much task counts may differ between the values of a key."""
 
     key: str
     most: int
@@ -55,7 +55,7 @@ def terms_of(placement: Placement) -> tuple[Term, ...]:
 
 
 def required_anti_terms(placement: Placement) -> Iterator[Term]:
-    """Yield what others must keep away for, too: two that are apart are apart from each other."""
+    """Yield the required anti-affinity terms. They are symmetric, so other tasks obey them too."""
     return (_term(one, is_anti=True) for one in placement.anti_affinity if not one.weight)
 
 

@@ -1,16 +1,16 @@
-"""What the scheduler knows from one decision to the next, kept up to date change by change.
+"""The scheduler cache: node usage and pending tasks, updated incrementally between decisions.
 
-    commits ──> follow ──┬─> tallies ──┐
-                         └─> waiting ──┴─> decide ──> a thousand placements
-                                ▲                           │ promised
-                                └──── the commit says ◄─────┘ kept, or taken back
+    commits ──> apply ──┬─> node infos ──┐
+                        └─> pending ─────┴─> decide ──> up to 1,000 placements
+                               ▲                              │ assumed
+                               └──── next commits ◄───────────┘ confirmed or rolled back
 
-Without it each decision would look at every task of the swarm. It holds nothing that could
-not be found by looking: a ledger made anew from the same rows decides the same.
+Without the cache, each decision would read every task in the swarm. It holds only derived state: a
+cache rebuilt from the same objects makes the same decisions.
 
-A placement counts from when it is decided, before it is agreed on. What the next commits do
-not confirm is taken back. A decision that did not fit into one transaction goes on with the
-next one, unless anything but its own placements has changed.
+A placement is assumed as soon as it is decided, before it is committed, and is rolled back if the
+next commits do not confirm it. A decision that does not fit in one transaction continues in the
+next, unless something other than its own placements has changed.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from swarmpy.core.scheduler.place import Placement, Suited, is_pending, place
 from swarmpy.pb.objects_pb2 import Node, Task
 
 ANYWHERE = range(1, 2 * ACTIONS_AT_ONCE)
-"""Where a decision may be cut, also with events before it."""
+"""A scheduling decision may be split after any action, even with events prepended."""
 Held: TypeAlias = tuple[str, bool]
-"""What a task takes up: the id of its node, and whether it still keeps its slot."""
+"""What a task occupies: its node id, and whether it still occupies its slot."""
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A task that failed, as the tally of its node counts it."""
+    """A recent task failure that counts against a node."""
 
     node_id: str
     version: Version
@@ -42,7 +42,7 @@ class Failure:
 
 
 class Ledger:
-    """Tallies of the nodes, and the tasks that wait for one."""
+    """The `NodeInfo` of every node, and the pending tasks."""
 
     def __init__(self, nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int) -> None:
         rows = list(tasks)
@@ -50,15 +50,15 @@ class Ledger:
         self.waiting = {task.id: task for task in rows if is_pending(task)}
         self._failures = {task.id: _failure(task) for task in rows if failed_lately(task, now_ms)}
         self._promised: dict[str, tuple[Task, str]] = {}
-        """Task id -> the task as it was, and its node: decided on, and not yet agreed on."""
+        """Task id -> (task, node id) for placements that are decided but not yet committed."""
         self._going_on: Iterator[Placement] | None = None
         self._suited: Suited | None = None
-        """None when a node is not what it was, or kept for others."""
+        """Reset to None when a node or a nomination changes."""
 
-    # --- what has changed
+    # --- applying changes
 
     def follow_task(self, old: Task | None, new: Task | None) -> None:
-        """Take in one change of a task; changes come in their order."""
+        """Apply one task change. Changes must arrive in order."""
         before, after = self._held_before(old), _held(new)
         if before != after:
             self._going_on = None
@@ -68,7 +68,7 @@ class Ledger:
         self._follow_failure(old, new)
 
     def follow_node(self, old: Node, new: Node | None) -> None:
-        """Take in one change of a node that was there. A new one needs a new ledger."""
+        """Apply a change to a known node. A new node requires a new cache."""
         self._going_on = self._suited = None
         if new is None:
             del self.tallies[old.id]
@@ -76,15 +76,15 @@ class Ledger:
             self.tallies[new.id].become(new)
 
     def look_around(self) -> None:
-        """Something else that placement depends on has changed."""
+        """Discard the unfinished decision, because the scheduling context has changed."""
         self._going_on = None
 
     # --- deciding
 
     def decide(self, around: Callable[[], Around], now_ms: int) -> Decision:
-        """Return the next placements: as many as fit into one transaction.
+        """Return the next placements, as many as fit in one transaction.
 
-        `around` is asked when a decision begins, not when it goes on.
+        The context callback is called when a decision starts, and not when it continues.
         """
         self._take_back()
         self._forget_failures(now_ms)
@@ -101,11 +101,13 @@ class Ledger:
             if len(actions) >= ACTIONS_AT_ONCE:
                 return Decision(tuple(actions), look_again_ms=0, cuts=ANYWHERE)
         self._going_on = None
-        # Tasks that came meanwhile were not part of a decision that went on.
+        # A continued decision does not include tasks that arrived in the meantime.
         return Decision(tuple(actions), look_again_ms=None if begins else 0, cuts=ANYWHERE)
 
     def _take_back(self) -> None:
-        """What was promised and not confirmed by now was dropped."""
+        """Roll back assumed placements that are still unconfirmed: their transaction was
+        dropped.
+        """
         for task, node_id in self._promised.values():
             self._going_on = None
             self._count(task, (node_id, True), -1)
@@ -136,7 +138,7 @@ class Ledger:
 
     def _keep_no_more(self, task: Task) -> None:
         on = self.tallies.get(task.nominated_node_id)
-        if on is not None and on.kept_for.pop(task.id, None) is not None:
+        if on is not None and on.nominated.pop(task.id, None) is not None:
             self._going_on = self._suited = None
 
     def _follow_failure(self, old: Task | None, new: Task | None) -> None:

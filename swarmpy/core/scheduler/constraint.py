@@ -1,4 +1,4 @@
-"""Placement constraints: what a service asks of a node, as people write it.
+"""Parses placement constraints and evaluates them against a node's attributes and labels.
 
     node.labels.disk == ssd             node.role != manager        node.ip == 10.1.0.0/16
     node.labels.zone in (north, south)  engine.labels.gpu not in (k80, m60)
@@ -6,12 +6,9 @@
     node.labels.cores > 8               node.hostname =~ db-[0-9]+
     node.labels.disk == ssd || node.labels.cores > 8
 
-Keys are exact; values are compared without regard to case. A label that a node does not
-have is equal to nothing, so `!=` and `not in` accept that node; it is no number and matches
-no pattern. A pattern describes the whole value. All constraints must hold; of one with `||`, any
-part.
-
-What can be asked about a node: its own attributes, and the labels it and its engine have.
+Keys are case-sensitive and values are not. A missing label equals no value, so `!=` and `not in`
+accept the node, while numeric comparisons and patterns reject it. A pattern must match the whole
+value. All constraints must hold; within one constraint, any `||` alternative is enough.
 """
 
 from __future__ import annotations
@@ -45,18 +42,18 @@ _LABELS: Mapping[str, Callable[[Node], Mapping[str, str]]] = {
     "engine.labels.": lambda node: node.description.engine_labels,
 }
 KEYS = (*_FIELDS, *(f"{prefix}NAME" for prefix in _LABELS))
-"""Every key there is, for people."""
+"""All valid keys, for error messages."""
 
 
 def is_key(key: str) -> bool:
-    """Say whether nodes can be asked for `key`."""
+    """Return whether `key` names a node attribute or label."""
     return key in _FIELDS or all(_label(key))
 
 
 def find_value(key: str, node: Node) -> str | None:
-    """Return what a node has under a known key; None for what it does not have.
+    """Return the node's value for a valid key, or None if it has none.
 
-    A label may be there and empty; an attribute that is empty is not known.
+    A label can be present and empty. An empty attribute counts as missing.
     """
     if key in _FIELDS:
         return _FIELDS[key](node) or None
@@ -65,7 +62,7 @@ def find_value(key: str, node: Node) -> str | None:
 
 
 def value_of(key: str, node: Node) -> str:
-    """Return what a node has under a known key; "" for what it does not have."""
+    """Return the node's value for a valid key, or "" if it has none."""
     return find_value(key, node) or ""
 
 
@@ -90,10 +87,10 @@ _OPERATORS: tuple[tuple[str, re.Pattern[str]], ...] = (
     ("exists", re.compile(r"(?<=\s)exists\s*$")),
 )
 OPERATORS = "==, !=, in (...), not in (...), exists, not exists, >, < or =~"
-"""For people."""
+"""All valid operators, for error messages."""
 OR = " || "
 NEGATED = frozenset({"!=", "not in", "not exists"})
-"""These hold for a node that has nothing under the key."""
+"""Operators that hold for a node without a value for the key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +101,7 @@ class Constraint:
     operator: str
     values: tuple[str, ...] = ()
     others: tuple[Constraint, ...] = ()
-    """Any of these will do instead."""
+    """Alternatives, any of which also satisfies the constraint."""
 
     def holds(self, node: Node) -> bool:
         return self._holds(node) or any(other.holds(node) for other in self.others)
@@ -145,10 +142,10 @@ class Constraint:
 
 @lru_cache(maxsize=4096)
 def parse(expression: str) -> Constraint:
-    """Return the constraint that `expression` writes down.
+    """Parse a constraint expression.
 
     Raises:
-        InvalidInput: it is not one; the message says where, and what was expected.
+        InvalidInput: it is invalid; the message gives the position and what was expected.
     """
     first, *others = expression.split(OR)
     if others:
@@ -159,7 +156,8 @@ def parse(expression: str) -> Constraint:
         raise _unread(expression, at, f"KEY==VALUE with a key of {', '.join(KEYS)}")
     if not is_key(key[1]):
         raise InvalidInput(
-            f"constraint {expression!r} asks for {key[1]!r}, expected one of {', '.join(KEYS)}",
+            f"constraint {expression!r} has the unknown key {key[1]!r}, "
+            f"expected one of {', '.join(KEYS)}",
             remedy="label nodes with `swarmpy node update --label NAME=VALUE NODE`",
         )
     for operator, form in _OPERATORS:
@@ -173,7 +171,7 @@ def parse(expression: str) -> Constraint:
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
-    """Say whether `node` meets every constraint. Raises InvalidInput as `parse` does."""
+    """Return whether `node` meets every constraint. Raises InvalidInput as `parse` does."""
     return all(parse(expression).holds(node) for expression in expressions)
 
 
@@ -189,14 +187,14 @@ def _values(expression: str, operator: str, start: int) -> tuple[str, ...]:
     at = start + 1
     for item in rest[1:-1].split(","):
         if not item.strip() or set("()") & set(item):
-            raise _unread(expression, at, "values between commas, like (a, b)")
+            raise _unread(expression, at, "comma-separated values such as (a, b)")
         values.append(item.strip())
         at += len(item) + 1
     return tuple(values)
 
 
 def _check(expression: str, constraint: Constraint, at: int) -> None:
-    """Refuse values that the key or the operator can do nothing with. `at`: where they begin."""
+    """Reject values that are invalid for the key or operator. `at` is their start position."""
     operator, values = constraint.operator, constraint.values
     if operator in {"<", ">"} and _number(values[0]) is None:
         raise _unread(expression, at, f"a number after {operator}")
@@ -207,13 +205,13 @@ def _check(expression: str, constraint: Constraint, at: int) -> None:
             value.casefold() not in ROLES for value in values
         ):
             raise InvalidInput(
-                f"constraint {expression!r} can never hold, expected the role manager or worker",
-                remedy="write node.role==manager or node.role==worker",
+                f"constraint {expression!r} can never match, expected the role manager or worker",
+                remedy="use node.role==manager or node.role==worker",
             )
     elif constraint.key == ADDRESS and operator in {"==", "!=", "in", "not in"}:
         for value in values:
             if _network(value) is None:
-                expected = "addresses or subnets, like 10.1.0.7 or 10.1.0.0/16"
+                expected = "addresses or subnets such as 10.1.0.7 or 10.1.0.0/16"
                 raise _unread(expression, expression.index(value, at), expected)
 
 
@@ -222,8 +220,8 @@ def _check_pattern(expression: str, text: str, at: int) -> None:
         pattern.compiled(text)
     except InvalidInput as wrong:
         raise InvalidInput(
-            f"constraint {expression!r} cannot be used: {wrong.message} "
-            f"(it begins at character {at + 1}), expected a simple pattern",
+            f"invalid constraint {expression!r}: {wrong.message} "
+            f"(the pattern starts at character {at + 1}), expected a simple pattern",
             remedy=wrong.remedy,
         ) from None
 
@@ -231,9 +229,9 @@ def _check_pattern(expression: str, text: str, at: int) -> None:
 def _unread(expression: str, at: int, expected: str) -> InvalidInput:
     found = repr(expression[at : at + 12]) if at < len(expression) else "the end"
     return InvalidInput(
-        f"constraint {expression!r} cannot be read at character {at + 1}, where it has {found}, "
+        f"invalid constraint {expression!r} at character {at + 1}: found {found}, "
         f"expected {expected}",
-        remedy="write it like node.labels.disk==ssd or node.labels.zone in (north, south)",
+        remedy="use a form such as node.labels.disk==ssd or node.labels.zone in (north, south)",
     )
 
 

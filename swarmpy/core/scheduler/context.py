@@ -1,4 +1,4 @@
-"""What placement has to know besides nodes and tasks: services, and the swarm's settings."""
+"""The inputs to scheduling other than nodes and tasks: services and cluster settings."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_SPREAD, PlacementStrategy
 
 @dataclass(frozen=True, slots=True)
 class Around:
-    """What surrounds the tasks that are to be placed."""
+    """The services and cluster settings that a scheduling decision depends on."""
 
     strategy: PlacementStrategy.ValueType = PLACEMENT_STRATEGY_SPREAD
-    """Of services that do not say."""
+    """The default for services that do not set a strategy."""
     services: Mapping[str, Service] = field(default_factory=dict)
-    """By id; affinities select them by name and labels."""
+    """Keyed by id. Affinity terms select services by name or labels."""
 
 
 NOTHING_AROUND = Around()

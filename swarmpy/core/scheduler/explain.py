@@ -1,6 +1,7 @@
-"""Says why a task is where it is, or nowhere: every filter on every node, and what would help.
+"""Explains the state of a task or service, for `swarmpy why`.
 
-Says in one sentence what a task that has its node, or waits for something else, is doing.
+A pending task gets the result of every filter on every node, and a suggested fix. Any other task
+gets a one-sentence description of what it is doing or waiting for.
 """
 
 from __future__ import annotations
@@ -47,24 +48,24 @@ from swarmpy.pb.types_pb2 import (
 )
 
 _DOES: Mapping[TaskState.ValueType, str] = {
-    TASK_STATE_NEW: "waits for its addresses",
-    TASK_STATE_PENDING: "is not wanted any more",
-    TASK_STATE_ASSIGNED: "is assigned and waits for its node to accept it",
-    TASK_STATE_ACCEPTED: "is accepted by its node",
-    TASK_STATE_PREPARING: "is being prepared: its image is fetched and its container made",
-    TASK_STATE_READY: "is prepared and waits to be started",
-    TASK_STATE_STARTING: "is started and not healthy yet",
-    TASK_STATE_RUNNING: "runs",
+    TASK_STATE_NEW: "is waiting for its addresses",
+    TASK_STATE_PENDING: "is no longer needed",
+    TASK_STATE_ASSIGNED: "is waiting to be accepted",
+    TASK_STATE_ACCEPTED: "has been accepted",
+    TASK_STATE_PREPARING: "is being prepared (pulling the image, creating the container)",
+    TASK_STATE_READY: "is prepared and waiting to start",
+    TASK_STATE_STARTING: "is started but not yet healthy",
+    TASK_STATE_RUNNING: "is running",
 }
 
 
 def state_in_words(
     task: Task, nodes: Mapping[str, NodeTally], tasks: Iterable[Task], now_ms: int
 ) -> str:
-    """Return the sentence, without its subject: "runs on host-2"."""
+    """Describe the task's state, without a subject: "is running on host-2"."""
     where = f" on {_name(task, nodes)}" if task.node_id else ""
     if is_ended(task):
-        verb = "failed" if has_failed(task) else "ended"
+        verb = "failed" if has_failed(task) else "stopped"
         return f"{verb}{where} {seconds(_age_ms(task, now_ms))} ago: {why_ended(task)}"
     if is_being_stopped(task):
         return f"is being stopped{where}"
@@ -89,36 +90,36 @@ def _waits(
         if waits_until_told(task):
             yield from _waits_alone(task, nodes, tasks)
         elif task.stop_first:
-            yield f"starts when the task before it has ended, in {wait} at the latest"
+            yield f"starts when the previous task has stopped, in {wait} at the latest"
         else:
-            yield f"starts in {wait}, when its restart delay is over"
+            yield f"starts in {wait}, after its restart delay"
     on = nodes.get(task.node_id)
     if on is not None and on.node.status.engine_silence:
         yield f"on {on.name} {on.node.status.engine_silence}"
     elif on is not None and on.node.status.state != NODE_STATE_READY:
-        yield f"{on.name} does not answer"
+        yield f"{on.name} is not responding"
 
 
 def _waits_alone(
     task: Task, nodes: Mapping[str, NodeTally], tasks: Iterable[Task]
 ) -> Iterable[str]:
-    """Yield which tasks of its slot must be known to have ended first, and how to go on at once."""
+    """Yield the tasks of the slot that must terminate first, and how to proceed without waiting."""
     for other in tasks:
         same_slot = other.service_id == task.service_id and key_of(other) == key_of(task)
         if other.id == task.id or not same_slot or not may_run(other):
             continue
         name, on = _name(other, nodes), nodes.get(other.node_id)
         if on is None or on.node.status.state != NODE_STATE_DOWN:
-            yield f"starts when {task.name} on {name} has ended"
+            yield f"starts when {task.name} on {name} has stopped"
         else:
             yield (
-                f"starts when {task.name} on {name}, which is down, is known to have ended: "
-                f"bring {name} back, or, if it runs no more, swarmpy node rm --force {name}"
+                f"starts when {task.name} on {name}, which is down, is known to have stopped: "
+                f"bring {name} back, or, if it is gone, run swarmpy node rm --force {name}"
             )
 
 
 def _failed_before(task: Task, tasks: Iterable[Task], now_ms: int) -> Iterable[str]:
-    """Yield how the last task in the same slot failed, if the last one did."""
+    """Yield the failure of the previous task in the same slot, if that task failed."""
     before = [
         other
         for other in tasks
@@ -129,7 +130,7 @@ def _failed_before(task: Task, tasks: Iterable[Task], now_ms: int) -> Iterable[s
     ]
     last = max(before, key=since_ms, default=None)
     if last is not None and has_failed(last):
-        yield (f"the one before it failed {seconds(_age_ms(last, now_ms))} ago: {why_ended(last)}")
+        yield (f"the previous task failed {seconds(_age_ms(last, now_ms))} ago: {why_ended(last)}")
 
 
 def _age_ms(task: Task, now_ms: int) -> int:
@@ -141,12 +142,12 @@ def _name(task: Task, nodes: Mapping[str, NodeTally]) -> str:
 
 
 TASKS_EXPLAINED = 20
-"""Of one service; those that do not run come first."""
+"""Maximum number of tasks explained per service. Tasks that are not up come first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """Everything that the reasons may lie in."""
+    """The cluster state that explanations are computed from."""
 
     nodes: Sequence[Node]
     services: Sequence[Service]
@@ -155,20 +156,20 @@ class Situation:
 
 
 def explain_task(task: Task, situation: Situation) -> Explanation:
-    """Return why one task is in its state."""
+    """Explain the state of one task."""
     explained = _explain(task, _Board(situation))
     return Explanation(summary=f"{task_name(task)} {explained.summary}", tasks=[explained])
 
 
 def explain_service(service: Service, situation: Situation) -> Explanation:
-    """Return why the tasks of a service are in their states, or why it has none."""
+    """Explain the states of a service's tasks, or why it has none."""
     board = _Board(situation)
     own = [task for task in situation.tasks if task.service_id == service.id]
     kept = sorted((task for task in own if keeps_slot(task)), key=board.is_up)
     tasks = [_explain(task, board) for task in kept[:TASKS_EXPLAINED]]
     summary = _summary(service, kept, tasks, board)
     if halted := why_halted(service):
-        summary += f"; no update goes on: {halted}"
+        summary += f"; updates are paused: {halted}"
     return Explanation(summary=summary, tasks=tasks)
 
 
@@ -180,26 +181,29 @@ def _summary(
 ) -> str:
     name, situation = service.spec.name, board.situation
     if service.removing:
-        return f"{name} is being removed; its tasks end first"
+        return f"{name} is being removed; waiting for its tasks to stop"
     if service.allocation_error:
-        return f"{name} waits for its ports: {service.allocation_error}"
+        return f"{name} is waiting for its ports: {service.allocation_error}"
     if not kept:
         return f"{name} has no tasks: {_why_none(service, situation)}"
     running = sum(map(board.is_up, kept))
     if is_stateful(service) and running == len(kept) < service.spec.stateful.replicas:
         wanted = service.spec.stateful.replicas
-        return f"{name} runs {running} of {wanted} tasks; the next is made when these are ready"
+        return f"{name} has {running} of {wanted} tasks up; the next starts when these are ready"
     if running == len(kept):
         closed = "".join(f"; {words}" for words in closed_ports(service, situation.nodes))
-        return f"{name} runs: {running} of {len(kept)} tasks are up{closed}{_no_address(service)}"
+        notes = closed + _no_address(service)
+        return f"{name} is running: {running} of {len(kept)} tasks are up{notes}"
     first = explained[0]
-    return f"{name} runs {running} of {len(kept)} tasks; {task_name(first.task)} {first.summary}"
+    return f"{name} has {running} of {len(kept)} tasks up; {task_name(first.task)} {first.summary}"
 
 
 def _no_address(service: Service) -> str:
     if not service.virtual_address_error:
         return ""
-    return f"; no virtual address, so its name means its tasks: {service.virtual_address_error}"
+    return (
+        f"; no virtual address, so its name resolves to its tasks: {service.virtual_address_error}"
+    )
 
 
 def _why_none(service: Service, situation: Situation) -> str:
@@ -212,19 +216,19 @@ def _why_none(service: Service, situation: Situation) -> str:
     )
     if waits_for:
         awaited = (in_words(wait, named.get(wait.service)) for wait in waits_for)
-        return f"it waits until {' and '.join(awaited)}"
+        return f"it is waiting until {' and '.join(awaited)}"
     mode = service.spec.WhichOneof("mode")
     if size_of(service) == 0:
         return "it is scaled to 0"
     if is_bare(service) and any(task.service_id == service.id for task in situation.tasks):
-        return "it is bare, and its task was stopped; another version of it is another task"
+        return "it is a bare pod whose task was stopped; only a new version gets a new task"
     if mode in {"global", "global_job"}:
-        return "no node is ready, active, meets its constraints and has only taints it tolerates"
-    return "they are made as soon as its ports are allocated"
+        return "no ready, active node satisfies its constraints and tolerations"
+    return "they will be created as soon as its ports are allocated"
 
 
 class _Board:
-    """What is used, and who is where, as all explanations of one answer see it."""
+    """Node usage and topology, computed once and shared by all explanations in one response."""
 
     def __init__(self, situation: Situation) -> None:
         self.situation = situation
@@ -253,13 +257,13 @@ def _explain(task: Task, board: _Board) -> TaskExplanation:
     nodes = [on for on in board.tallies.values() if task.node_id in {"", on.node.id}]
     verdicts = [_verdict(filters, need, on) for on in nodes]
     if task.bound_by and not any(verdict.eligible for verdict in verdicts):
-        summary = f"has no node: {bound_reason(need, task, board.tallies.get(task.node_id))}"
+        summary = f"is pending: {bound_reason(need, task, board.tallies.get(task.node_id))}"
     elif task.node_id and not nodes:
-        summary = f"has no node: {task.node_id}, the one it is made for, is not in the swarm"
+        summary = f"is pending: its node {task.node_id} is not in the swarm"
     elif any(verdict.eligible for verdict in verdicts):
-        summary = "is about to get a node"
+        summary = "is about to be scheduled"
     else:
-        summary = f"has no node: {pending_reason(need, nodes)}"
+        summary = f"is pending: {pending_reason(need, nodes)}"
     return TaskExplanation(
         task=task, summary=summary, nodes=verdicts, nearest_miss=nearest_miss(need, nodes)
     )

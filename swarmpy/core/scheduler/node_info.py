@@ -1,7 +1,4 @@
-"""What is used on a node: reserved resources, host ports, tasks by service, and failures.
-
-What a task takes up on its node: the same for all tasks that are placed as one group.
-"""
+"""Per-node accounting: reserved resources, host ports, tasks by service and recent failures."""
 
 from __future__ import annotations
 
@@ -21,7 +18,10 @@ HostPort: TypeAlias = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Read from a task once; counting it then costs a few additions."""
+    """What a task takes up on its node. It is the same for all tasks of a scheduling group.
+
+    It is read from the task once, so that counting it only costs a few additions.
+    """
 
     service_id: str
     service_name: str
@@ -31,9 +31,9 @@ class Load:
     generic: tuple[tuple[str, int], ...]
     host_ports: frozenset[HostPort]
     is_wanted: bool
-    """It counts for spreading, too."""
+    """Whether the task occupies its slot, and so also counts for spreading."""
     repels: tuple[Term, ...]
-    """Whom it keeps away."""
+    """The task's required anti-affinity terms."""
 
 
 def load_of(task: Task) -> Load:
@@ -69,30 +69,31 @@ K = TypeVar("K", bound=Hashable)
 
 
 class NodeTally:
-    """One node and what its tasks use. What is used up no more is not in it: no zeros.
+    """A node and what its tasks use. Entries that drop to zero are removed.
 
-    A task uses resources and host ports from its assignment until it is seen to have ended,
-    whatever is wanted of it; for spreading it counts only while it is wanted.
+    A task uses resources and host ports from its assignment until it is observed to have
+    terminated,
+    whatever its desired state. It counts for spreading only while it occupies its slot.
     """
 
     __slots__ = (
+        "anti_affinities",
         "by_service",
         "disk_bytes",
-        "disk_bytes_in_all",
         "failures",
         "generic",
-        "generic_in_all",
         "host_ports",
         "id",
         "is_tainted",
-        "kept_for",
         "memory_bytes",
-        "memory_bytes_in_all",
         "nano_cpus",
-        "nano_cpus_in_all",
         "node",
-        "repels",
+        "nominated",
         "tasks",
+        "total_disk_bytes",
+        "total_generic",
+        "total_memory_bytes",
+        "total_nano_cpus",
     )
 
     def __init__(self, node: Node) -> None:
@@ -101,57 +102,59 @@ class NodeTally:
         self.nano_cpus = 0
         self.memory_bytes = 0
         self.generic: dict[str, int] = {}
-        """Kind -> how many are reserved."""
+        """Resource kind -> reserved count."""
         self.host_ports: dict[HostPort, str] = {}
-        """Whose it is: the name of a service."""
+        """Host port -> name of the service that uses it."""
         self.tasks = 0
         self.by_service: dict[str, int] = {}
         self.failures: dict[Version, int] = {}
         """Tasks that failed within the last five minutes."""
-        self.repels: dict[Term, dict[str, int]] = {}
-        """Whom tasks here keep away: the names of the services that do, and their tasks."""
+        self.anti_affinities: dict[Term, dict[str, int]] = {}
+        """Required anti-affinity term -> service name -> number of tasks here that have
+        the term.
+        """
 
-        self.kept_for: dict[str, tuple[int, str]] = {}
-        """Tasks that wait for room here: their priority, and their service's name."""
+        self.nominated: dict[str, tuple[int, str]] = {}
+        """Task id -> (priority, service name) of the pending tasks nominated for this node."""
 
     def become(self, node: Node) -> None:
-        """Take in what the node is now; its tasks stay."""
+        """Update the node's attributes and capacity, keeping its task counts."""
         self.node = node
         self.id = node.id
         self.is_tainted = bool(node.spec.taints)
-        self.nano_cpus_in_all = node.description.resources.nano_cpus
-        self.memory_bytes_in_all = node.description.resources.memory_bytes
-        self.disk_bytes_in_all = node.description.resources.disk_bytes
-        self.generic_in_all = dict(node.description.resources.generic)
+        self.total_nano_cpus = node.description.resources.nano_cpus
+        self.total_memory_bytes = node.description.resources.memory_bytes
+        self.total_disk_bytes = node.description.resources.disk_bytes
+        self.total_generic = dict(node.description.resources.generic)
 
     @property
     def name(self) -> str:
-        """Return what people call the node."""
+        """The node's hostname, or else its id."""
         return self.node.description.hostname or self.node.id
 
     def add(self, task: Task) -> None:
-        """Count a task that is, or is about to be, assigned here and has not ended."""
+        """Count a live task that is, or is about to be, assigned to this node."""
         self.take(load_of(task))
 
     def take(self, load: Load) -> None:
-        """Count a task by what it takes up."""
+        """Count a task from its precomputed footprint."""
         for key in load.host_ports:
             self.host_ports[key] = load.service_name
         self._count(load, 1)
 
     def remove(self, task: Task) -> None:
-        """Count a task no more, as it was when it was added."""
+        """Stop counting a task. Pass it in the state in which it was added."""
         load = load_of(task)
         for key in load.host_ports:
             self.host_ports.pop(key, None)
         self._count(load, -1)
 
     def keep_for(self, task: Task) -> None:
-        """Keep tasks of lower priorities off, for one that was nominated."""
-        self.kept_for[task.id] = (task.spec.priority, task.service_name)
+        """Record a task's nomination, which keeps lower-priority tasks off this node."""
+        self.nominated[task.id] = (task.spec.priority, task.service_name)
 
     def count_failure(self, version: Version, step: int = 1) -> None:
-        """Count a task that failed here not long ago; with a step of -1 no more."""
+        """Count a recent task failure on this node. Pass -1 to remove one."""
         _change(self.failures, version, step)
 
     def _count(self, load: Load, step: int) -> None:
@@ -164,9 +167,9 @@ class NodeTally:
             self.tasks += step
             _change(self.by_service, load.service_id, step)
             for term in load.repels:
-                _change(self.repels.setdefault(term, {}), load.service_name, step)
-                if not self.repels[term]:
-                    del self.repels[term]
+                _change(self.anti_affinities.setdefault(term, {}), load.service_name, step)
+                if not self.anti_affinities[term]:
+                    del self.anti_affinities[term]
 
 
 def _change(counts: dict[K, int], key: K, step: int) -> None:
@@ -178,12 +181,12 @@ def _change(counts: dict[K, int], key: K, step: int) -> None:
 
 
 def failed_lately(task: Task, now_ms: int) -> bool:
-    """Say whether a task's failure still counts against its node."""
+    """Return whether a task's failure still counts against its node."""
     return has_failed(task) and since_ms(task) > now_ms - FAILURES_COUNT_FOR_MS
 
 
 def tally(nodes: Iterable[Node], tasks: Iterable[Task], now_ms: int) -> dict[str, NodeTally]:
-    """Return a tally for each node, by its id, in the order of the nodes."""
+    """Return a `NodeInfo` for each node, keyed by id and in the order of `nodes`."""
     tallies = {node.id: NodeTally(node) for node in nodes}
     for task in tasks:
         if task.nominated_node_id in tallies and keeps_slot(task) and not has_node(task):

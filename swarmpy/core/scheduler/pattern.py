@@ -1,10 +1,25 @@
-"""Regular expressions that cannot be made to run for long: a subset of Python's, of bounded cost.
-
-Python's matcher tries one way of reading a text after the other. So the ways are counted
-before a pattern is accepted, from above: alternatives and repetitions multiply. Groups that
-refer back or look around are refused, and a long text matches nothing.
+r"""Regular expressions for `=~` constraints: a subset of Python's syntax with bounded cost.
 
     host-[0-9]+        (north|south)-.*        a100|h100
+
+Python's engine backtracks, so a pattern is only accepted if an upper bound on its backtracking
+paths is small; alternatives and repetitions multiply that bound. Backreferences, lookarounds,
+inline flags and most letter escapes are rejected. A text longer than `TEXT_MAX` never matches.
+
+RE2 cannot replace this checker, because it would change the meaning of stored constraints. All of
+these patterns are accepted here and match their text (tests/core/scheduler/test_pattern.py):
+
+    pattern          text         RE2
+    \w+              zürich       no match: \w, \d and \s are ASCII-only
+    istanbul         İstanbul     no match: different case folding
+    a{,2}            aa           no match: {,n} is literal text
+    a$\s             a + newline  no match: $ does not match before a final newline
+    a{0,2000}        aa           rejected: repeat count above 1000
+    (a{40}){40}|b    b            rejected: nested repeat counts multiply to more than 1000
+    a++              aa           rejected: no possessive quantifiers
+
+Translating these needs a parser at least as large as this one. Possessive quantifiers cannot simply
+be dropped either: `a*+a` matches nothing, whereas `a*a` matches "aa".
 """
 
 from __future__ import annotations
@@ -16,9 +31,9 @@ from swarmpy.errors import InvalidInput
 
 PATTERN_MAX = 128
 TEXT_MAX = 128
-"""Characters. Both are far longer than any label that people write."""
+"""Length limits in characters. Both are far above the length of a typical label."""
 WAYS_MAX = 1_000_000
-"""That is two `*` or `+` in a row with some alternatives; a match then takes milliseconds."""
+"""Allows two `*` or `+` in sequence plus some alternatives. Such a match takes milliseconds."""
 
 _CLASSES = "dDwWsS"
 _COUNT = re.compile(r"\{(\d{0,3})(?:(,)(\d{0,3}))?\}")
@@ -26,33 +41,33 @@ _COUNT = re.compile(r"\{(\d{0,3})(?:(,)(\d{0,3}))?\}")
 
 @lru_cache(maxsize=4096)
 def compiled(pattern: str) -> re.Pattern[str]:
-    """Return the pattern, to be used with `matches`.
+    """Validate and compile a pattern for use with `matches`.
 
     Raises:
-        InvalidInput: it is too long or too costly, or cannot be read; the message says where.
+        InvalidInput: it is too long, too expensive or invalid; the message gives the position.
     """
     if len(pattern) > PATTERN_MAX:
         raise _wrong(PATTERN_MAX, f"is longer than {PATTERN_MAX} characters")
     reader = _Reader(pattern)
     ways = reader.alternatives()
     if reader.at < len(pattern):
-        raise _wrong(reader.at, "closes a group that was not opened")
+        raise _wrong(reader.at, "has an unmatched ')'")
     if ways > WAYS_MAX:
-        raise _wrong(len(pattern), "can be read in too many ways")
+        raise _wrong(len(pattern), "needs too much backtracking")
     try:
         return re.compile(pattern, re.IGNORECASE)
     except (re.error, OverflowError) as error:
         at = getattr(error, "pos", None)
-        raise _wrong(at or 0, f"cannot be read ({getattr(error, 'msg', error)})") from None
+        raise _wrong(at or 0, f"is invalid ({getattr(error, 'msg', error)})") from None
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Say whether the whole text is what the pattern describes, whatever the case."""
+    """Return whether the pattern matches the whole text, ignoring case."""
     return len(text) <= TEXT_MAX and compiled(pattern).fullmatch(text) is not None
 
 
 class _Reader:
-    """Counts in how many ways a text may be read, part by part. Syntax is left to `re`."""
+    """Computes an upper bound on a pattern's backtracking paths. `re` checks the syntax."""
 
     def __init__(self, pattern: str) -> None:
         self._pattern = pattern
@@ -68,12 +83,12 @@ class _Reader:
     def _sequence(self) -> int:
         ways = 1
         while self._next() not in {"", "|", ")"}:
-            # From above, and no larger than it takes to be refused.
+            # An upper bound, capped just above the limit.
             ways = min(ways * self._repeated(self._one()), WAYS_MAX + 1)
         return ways
 
     def _one(self) -> int:
-        """Read one character, class or group; return its ways."""
+        """Parse one character, class or group, and return its number of paths."""
         start, character = self.at, self._next()
         self.at += 1
         if character == "(":
@@ -88,10 +103,10 @@ class _Reader:
         if self._pattern.startswith("?:", self.at):
             self.at += 2
         elif self._next() == "?":
-            raise _wrong(start, "has a group that looks around or has a name")
+            raise _wrong(start, "has a lookaround, named group or inline flag")
         ways = self.alternatives()
         if self._next() != ")":
-            raise _wrong(start, "opens a group that is not closed")
+            raise _wrong(start, "has an unclosed group")
         self.at += 1
         return ways
 
@@ -102,10 +117,10 @@ class _Reader:
         while self._next() != "]" or self.at == first:
             character = self._next()
             if not character:
-                raise _wrong(start, "opens a class that is not closed")
+                raise _wrong(start, "has an unclosed character class")
             self.at += 1
             if character == "[" or (character in "-&|~" and self._next() == character):
-                raise _wrong(self.at - 1, "has a class within a class")
+                raise _wrong(self.at - 1, "has a nested character class or set operation")
             if character == "\\":
                 self._escape(self.at - 1)
         self.at += 1
@@ -114,10 +129,10 @@ class _Reader:
         character = self._next()
         self.at += 1
         if not character or (character.isalnum() and character not in _CLASSES):
-            raise _wrong(start, "has an escape other than \\d, \\w, \\s and of punctuation")
+            raise _wrong(start, "has an escape other than \\d, \\w, \\s or escaped punctuation")
 
     def _repeated(self, ways: int) -> int:
-        """Read what says how often something may be there; return the ways of all."""
+        """Parse an optional quantifier, and return the number of paths of the repeated atom."""
         least, most = self._times()
         if self._next() in {"?", "+"} and (least, most) != (1, 1):
             self.at += 1
@@ -144,6 +159,6 @@ class _Reader:
 
 def _wrong(at: int, what: str) -> InvalidInput:
     return InvalidInput(
-        f"the pattern {what}, at its character {at + 1}",
-        remedy="write a simpler one: letters, '.', [...], '|', '*', '+', '?' and (...)",
+        f"the pattern {what} at character {at + 1}",
+        remedy="use a simpler pattern: letters, '.', [...], '|', '*', '+', '?' and (...)",
     )

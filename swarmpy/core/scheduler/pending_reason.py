@@ -1,12 +1,11 @@
-"""Says why no node takes a task: what is missing on how many nodes, and the nearest miss.
+"""Builds the pending reason of an unschedulable task, and the event that reports it.
 
-The text is written down for each task that waits, so it says what is needed and leaves out what is
-free: that changes with every task. `swarmpy why` has those numbers, for each node.
+The reason lists each unmet requirement with the number of nodes that fail it, and the closest
+match. It is stored in every pending task, so it omits free capacity, which changes with every
+placement. `swarmpy why` shows those numbers for each node.
 
-Says why a task waits whose volumes keep it on one node: nothing else will do, so what helps is
-to repair that node, or to reattach the volumes if the machine has rejoined as a new node.
-
-Tells people, once, that tasks of a service have begun to wait for a node, and why.
+A task that is bound to a node by its volumes can run nowhere else. Its reason suggests repairing
+that node, or reattaching the volumes if the host has rejoined as a new node.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ def begin_to_wait(
     get: Callable[[str], Task],
     tasks_of: Callable[[str], Iterable[Task]],
 ) -> Iterator[Tell]:
-    """Yield an event for each service of which no task waited before these actions.
+    """Yield an event for each service that had no task with a pending reason before these actions.
 
-    `get` returns a task by its id, `tasks_of` those of a service's.
+    `get` looks up a task by id, and `tasks_of` returns the tasks of a service id.
     """
     seen: set[str] = set()
     for action in actions:
@@ -49,32 +48,36 @@ _READY = Ready()
 
 
 def bound_reason(need: Need, task: Task, on: NodeTally | None) -> str:
-    """Return in one line where the task's volumes are and what that node lacks."""
+    """Return one line with the node that holds the task's volumes and why it cannot run
+    the task.
+    """
     names = task.bound_by.split(", ")
     volumes = f"volume {names[0]} is" if len(names) == 1 else f"volumes {task.bound_by} are"
     commands = " and ".join(f"`swarmpy volume reattach {name} NODE`" for name in names)
     reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
     if on is None:
         return (
-            f"{volumes} on node {task.node_id}, which is not in the swarm any more; join the "
-            "machine that has the data and stop its old containers; if this task still waits, "
+            f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
+            "host that has the data and stop its old containers; if this task stays pending, run "
             f"{reattach}"
         )
     where = f"{volumes} on node {on.name}"
     if not _READY.passes(need, on):
         waits = f"{where}, which {_READY.sentence(need, on)}; {_READY.help(need, on)}"
         may_have_left = is_down(on.node) and not on.node.status.engine_silence
-        return f"{waits}, or, if it rejoined as a new node, {reattach}" if may_have_left else waits
+        return (
+            f"{waits}, or, if it rejoined as a new node, run {reattach}" if may_have_left else waits
+        )
     lacking = [one.wish(need) for one in asked(FILTERS, need) if not one.passes(need, on)]
-    return f"{where}, which takes no more; needs {', '.join(lacking) or 'a moment'}"
+    return f"{where}, which cannot run the task; needs {', '.join(lacking) or 'a retry'}"
 
 
 Miss: TypeAlias = tuple[NodeTally, Sequence[Filter]]
-"""A node, and the filters that refuse it."""
+"""A node and the filters that it fails."""
 
 
 def pending_reason(need: Need, nodes: Iterable[NodeTally]) -> str:
-    """Return in one line what is missing on how many nodes, and what would help on the nearest."""
+    """Return one line with the unmet requirements and a fix for the closest node."""
     misses = _misses(need, nodes)
     if not misses:
         return "the swarm has no nodes"
@@ -84,11 +87,11 @@ def pending_reason(need: Need, nodes: Iterable[NodeTally]) -> str:
         if count:
             missing.append((-count, f"{one.wish(need)} (missing on {count} of {len(misses)})"))
     needs = ", ".join(text for _, text in sorted(missing))
-    return f"no node takes it; needs {needs}; nearest is {_help(need, misses)}"
+    return f"no suitable node; needs {needs}; closest match is {_help(need, misses)}"
 
 
 def nearest_miss(need: Need, nodes: Iterable[NodeTally]) -> str:
-    """Return which node fails the fewest filters, and what would help; "" when one takes it."""
+    """Return the node that fails the fewest filters with a fix, or "" if a node passes all."""
     misses = _misses(need, nodes)
     return _help(need, misses) if misses and all(failed for _, failed in misses) else ""
 

@@ -1,12 +1,11 @@
-"""The scheduler's decision: a node for each pending task, or why there is none.
+"""The scheduling decision: assigns each pending task to a node, or records why it cannot.
 
-Tasks of one service and version need the same, so they are placed as a group: of the filters
-on what is left of a node, only the one that has just taken a task is asked again. Filters
-on what a node is are asked once for all groups that need the same. Groups of a higher priority
-come first.
+Tasks of one service version have the same requirements and are placed as a group, highest priority
+first. Usage filters are only rerun on the node that has just received a task. Node filters run
+once for all groups with the same requirements.
 
-Tasks that must be near others go last, and again as long as that gives any of them a node:
-where they may go depends on where those others went. Each round costs what a group costs.
+Groups with a required affinity are placed last, because their options depend on where the others
+went. They are retried as long as a round places any task, and each round has the cost of a group.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 Placement: TypeAlias = AssignTask | SetPendingReason
 Group: TypeAlias = deque[Task]
-"""Tasks that need the same. Whoever gives them a node takes them out."""
+"""Tasks with the same requirements. A task is removed from its group when it is assigned."""
 
 
 def place(
@@ -45,12 +44,16 @@ def place(
     around: Around = NOTHING_AROUND,
     suited: Suited | None = None,
 ) -> Iterator[Placement]:
-    """Yield what to do for each pending task; nothing where its reason is still the same.
+    """Yield an action for each pending task, except where its pending reason is unchanged.
 
-    Tasks that know their node already (global modes) are held against that node alone.
-    `suited` is what decisions before this one found out, while the nodes are what they were.
-    `tallies` grow by every task that is placed, so that no node is ever promised twice. What is
-    placed is let go of: of a million tasks the old rows need not be kept beside the new ones.
+    Tasks that already have a node id (global modes) are only checked against that node. A
+    feasibility
+    cache from earlier decisions may be passed in as long as the nodes have not changed.
+
+    The node infos are updated with every placement, so no node is overcommitted. References to
+    placed
+    tasks are dropped, so that a million old task objects are not kept in memory next to the new
+    ones.
     """
     groups = _groups(tasks)
     del tasks
@@ -74,7 +77,7 @@ def place(
 
 
 def is_pending(task: Task) -> bool:
-    """Say whether a task waits for a node, and is still wanted."""
+    """Return whether a task is PENDING and still occupies its slot."""
     return task.status.state == TASK_STATE_PENDING and keeps_slot(task)
 
 
@@ -87,7 +90,7 @@ def _groups(tasks: Iterable[Task]) -> dict[tuple[object, ...], Group]:
 
 
 def _alike(task: Task) -> tuple[object, ...]:
-    """Return what tasks share that may be placed as one group."""
+    """Return a key that is equal for tasks that can be placed as one group."""
     if not task.service_id:
         return (task.id,)
     ports = host_ports(task.ports) if task.ports else None
@@ -95,14 +98,14 @@ def _alike(task: Task) -> tuple[object, ...]:
 
 
 class Suited:
-    """Which nodes suit a need by what they are; asked once for each class of needs."""
+    """Caches the nodes that pass the node filters, for each distinct set of requirements."""
 
     def __init__(self, nodes: Iterable[NodeTally]) -> None:
         self._nodes = list(nodes)
         self._known: dict[tuple[object, ...], frozenset[str]] = {}
 
     def to(self, need: Need) -> frozenset[str]:
-        """Return the ids of the nodes that pass every filter on what a node is."""
+        """Return the ids of the nodes that pass every node filter."""
         key = (need.constraints, need.tolerated, need.platforms, need.plugins, need.priority)
         if key not in self._known:
             filters = asked(NODE_FILTERS, need)
@@ -111,7 +114,7 @@ class Suited:
 
 
 class _Placing:
-    """One decision: what it has found out and given away so far."""
+    """The state of one scheduling decision."""
 
     def __init__(self, tallies: Mapping[str, NodeTally], around: Around, suited: Suited) -> None:
         self._tallies = tallies
@@ -121,7 +124,7 @@ class _Placing:
         self._layouts: dict[tuple[str, ...], Layout] = {}
 
     def give(self, group: Group) -> Iterator[AssignTask]:
-        """Yield a node for as many tasks of a group as there is one for; the others stay in it."""
+        """Yield assignments for as many tasks of the group as fit. The rest stay in the group."""
         if not group:
             return
         need = self._need(group[0])
@@ -156,7 +159,7 @@ class _Placing:
         return self._layouts[keys]
 
     def explain(self, left: Sequence[Task]) -> Iterator[SetPendingReason]:
-        """Yield why the tasks that are left of a group have no node."""
+        """Yield the pending reason for the unplaced tasks of a group."""
         if not left:
             return
         node_id = left[0].node_id
@@ -173,7 +176,8 @@ class _Placing:
 
     def _need(self, first: Task) -> Need:
         need = Need.of(first)
-        # Only a skew asks for the nodes, so that each of many global tasks costs no look at all.
+        # Only topology spread needs the feasible nodes. Skipping them otherwise avoids a scan of
+        # all nodes for each global task.
         known = {first.node_id} if first.node_id or not need.skews else self._suited.to(need)
         return need.among(
             self._domains, (on for node_id, on in self._tallies.items() if node_id in known)
@@ -187,5 +191,5 @@ def _assign(task: Task, load: Load, on: NodeTally, need: Need) -> AssignTask:
 
 
 def must_be_near(task: Task) -> bool:
-    """Say whether a task goes only where others are, which may still be about to be placed."""
+    """Return whether a task has a required affinity, and so depends on where others are placed."""
     return any(not one.weight for one in task.spec.placement.affinity)

@@ -1,20 +1,18 @@
-"""Nodes in the order of their tasks, shared by groups that only spread: each ranks the first few.
+"""Ranks the feasible nodes for the next task of a service.
 
-Whatever the group, a node comes no earlier than its number of tasks lets it (rank.py: what else
-counts only adds). So a node need not be ranked before one with fewer tasks, or the smaller id,
-has turned out worse.
+The first of these criteria that differs decides:
 
-How good a node is for one more task of a service, among those that can take it.
+1. this version of the service has not failed repeatedly on the node,
+2. fewer untolerated prefer-no-schedule taints,
+3. less excess over the preferred topology spread,
+4. a higher sum of preference weights, with anti-affinity weights subtracted,
+5. spread: fewer tasks of the service, then fewer tasks in total;
+   binpack: the node with more reserved, then more tasks in total,
+6. the lower node id, which makes decisions deterministic.
 
-In this order, the first difference counting:
-
-1. this version of the service has not failed there over and over,
-2. fewer taints that say other nodes are preferred,
-3. a smaller skew beyond what the service would like,
-4. a larger sum of the weights of the service's preferences, those against subtracted,
-5. spread: fewer tasks of the service, then fewer tasks;
-   binpack: the fuller node by what is reserved, then more tasks,
-6. the smaller id, so that equal states give equal decisions.
+Groups that only spread share a `NodeQueue`, which orders nodes by total task count and id. That
+order is a lower bound on any such group's rank, because the other criteria only add to it. A group
+therefore ranks only the first few nodes, until no remaining node can beat the best one.
 """
 
 from __future__ import annotations
@@ -37,12 +35,12 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FAILURES_TOO_MANY = 5
-"""Of one service version on one node within five minutes: then other nodes come first."""
+"""A node ranks last after this many failures of one service version within five minutes."""
 
 STRATEGIES = {"spread": PLACEMENT_STRATEGY_SPREAD, "binpack": PLACEMENT_STRATEGY_BINPACK}
 
 Rank: TypeAlias = tuple[bool, int, int, int, int, int, str]
-"""Smaller is better."""
+"""Lower is better."""
 
 
 class Ranking:
@@ -51,7 +49,7 @@ class Ranking:
     def __init__(
         self, first: Task, default: PlacementStrategy.ValueType, neighbours: Neighbours
     ) -> None:
-        """Rank for tasks like `first`; `default` is the strategy of those that do not say."""
+        """Rank nodes for tasks like `first`. `default` applies if the task sets no strategy."""
         placement = first.spec.placement
         self.service_id = first.service_id
         self._version = (first.service_id, first.spec_version)
@@ -65,14 +63,14 @@ class Ranking:
         self.spreads_only = not (
             self._packs or self._weigh or self._skews_of_node or neighbours.of_node
         )
-        """Nothing makes a node better than its number of tasks does."""
+        """Whether the task count is the only criterion that can favor a node."""
 
     def of_all(self, nodes: Iterable[NodeTally]) -> list[tuple[Rank, NodeTally]]:
         """Return nodes with their ranks."""
         if not self.spreads_only:
             return [(self(on), on) for on in nodes]
         service_id, version = self.service_id, self._version
-        # What __call__ comes to, spelled out: this is asked of each node for each service.
+        # __call__, inlined for speed: this runs for every node and every service.
         return [
             (
                 (
@@ -90,7 +88,7 @@ class Ranking:
         ]
 
     def __call__(self, on: NodeTally) -> Rank:
-        """Rank a node among those that change together when one of them is given a task."""
+        """Rank a node against the other nodes of its topology domains."""
         if self.spreads_only:
             return self.of_all((on,))[0][0]
         return (
@@ -103,7 +101,7 @@ class Ranking:
         )
 
     def whole(self, rank: Rank, on: NodeTally) -> Rank:
-        """Return the rank among all nodes, with what all the nodes of some values share."""
+        """Return the rank across domains, by adding the terms that a whole domain shares."""
         if not self.neighbours.keys:
             return rank
         failing, unwelcome_count, skewed, weight, *rest = rank
@@ -129,7 +127,7 @@ class Ranking:
 
 
 def weigher(placement: Placement) -> Callable[[Node], int] | None:
-    """Return what adds up the weights of the preferences that a node meets; None without any."""
+    """Return a function that sums the weights of the preferences a node meets, or None if empty."""
     if not placement.preferences:
         return None
     weighed = [(parse(one.constraint), one.weight) for one in placement.preferences]
@@ -137,20 +135,18 @@ def weigher(placement: Placement) -> Callable[[Node], int] | None:
 
 
 def fullness(on: NodeTally) -> int:
-    """Return how much of a node is reserved, in thousandths: of its cpus or of its memory,
-    whichever is more.
-    """
-    of_cpus = on.nano_cpus * 1000 // (on.nano_cpus_in_all or 1)
-    of_memory = on.memory_bytes * 1000 // (on.memory_bytes_in_all or 1)
+    """Return the reserved share of a node's CPU or memory, whichever is higher, in thousandths."""
+    of_cpus = on.nano_cpus * 1000 // (on.total_nano_cpus or 1)
+    of_memory = on.memory_bytes * 1000 // (on.total_memory_bytes or 1)
     return max(of_cpus, of_memory)
 
 
 FEW = 4
-"""A group that has ranked more than one in so many nodes ranks the others at once."""
+"""Once a group has ranked more than one in this many nodes, it ranks the rest in bulk."""
 
 
 class Order:
-    """The nodes that one group after the other takes from. Their tasks only become more."""
+    """Nodes ordered by task count, shared by successive groups. Task counts must only grow."""
 
     def __init__(self, nodes: Sequence[NodeTally]) -> None:
         self._nodes = nodes
@@ -158,7 +154,7 @@ class Order:
         self._taken: list[NodeTally] = list(nodes)
 
     def begin(self) -> None:
-        """Let another group begin: all nodes are there again."""
+        """Put all nodes back for the next group."""
         if len(self._taken) * FEW > len(self._nodes):
             self._left = [(on.tasks, on.id, on) for on in self._nodes]
             heapq.heapify(self._left)
@@ -168,14 +164,14 @@ class Order:
         self._taken = []
 
     def may_beat(self, best: Rank | None) -> bool:
-        """Say whether one of the nodes that are left may be better than the best so far."""
+        """Return whether a remaining node may rank better than `best`."""
         if not self._left:
             return False
         tasks, node_id, _ = self._left[0]
         return best is None or (False, 0, 0, 0, 0, tasks, node_id) < best
 
     def take(self) -> list[NodeTally]:
-        """Take out the next node, or all that are left."""
+        """Remove and return the next node, or all remaining nodes in bulk."""
         if len(self._taken) * FEW > len(self._nodes):
             more = [on for *_, on in self._left]
             self._left = []

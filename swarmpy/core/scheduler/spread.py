@@ -1,20 +1,17 @@
-"""Where among many nodes a task runs best: spread evenly over the values of labels.
+"""Picks the best node for each task of a group, spreading tasks evenly over label values.
 
-Nodes form a tree: one level for each spread preference, one branch for each value of its
-key, and the nodes at the leaves. The next task goes down the branch with the fewest tasks
-of its service, level by level; in a leaf it goes to the node that rank.py calls the best.
+The nodes form a decision tree with one level per spread preference, one branch per value of its
+key, and the nodes at the leaves. At each level a task follows the branch with the fewest tasks of
+its service. In a leaf it goes to the node that score.py ranks best. A branch also counts the tasks
+on its full nodes, because a zone failure takes those down too.
 
-A branch counts tasks also on nodes that cannot take another one: what runs in a zone is
-lost with the zone, full or not.
+A leaf keeps one heap per combination of topology domains; usually there is only one. Score terms
+that a placement changes equally for a whole heap are not stored in it, but are added when the heap
+tops are compared. A task therefore costs one heap operation plus a look at the top of each heap.
 
-The best of the nodes at one leaf of the tree, one task after the other.
-
-The nodes lie in heaps, one for each combination of values that change together (mostly there
-is one heap). What a placed task changes for all nodes of a heap alike is not in the heap: it
-is added when the tops are compared. So a task costs a heap step, and a look at each heap.
-
-A node whose skew is too large for now waits aside, ordered by the lowest count that lets it
-come back. It waits only after it was given a task, so that adds up to a heap step a task.
+A node that currently exceeds the maximum skew is parked in a separate heap, ordered by the minimum
+count at which it becomes eligible again. A node is only parked again after it has received a task,
+so this adds one heap operation per task.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ from swarmpy.core.scheduler.topology import Skew
 
 
 class Rules:
-    """What decides between nodes, the same in every leaf."""
+    """The criteria for choosing between nodes, shared by all leaves."""
 
     def __init__(
         self,
@@ -37,9 +34,9 @@ class Rules:
         suited: frozenset[str],
         takes_more: Callable[[NodeTally], bool],
     ) -> None:
-        """Give nodes of these ids, best rank first, each while it takes more.
+        """Choose among the feasible node ids, best rank first, while each node has capacity.
 
-        A node that once takes no more is not asked again: that answer never changes.
+        A node without capacity is not checked again, because it cannot regain any within a group.
         """
         self.rank = rank
         self.suited = suited
@@ -48,10 +45,10 @@ class Rules:
         self.of_node = [skew for skew in required if skew.is_local]
         self._of_heap = [skew for skew in required if not skew.is_local]
         self.are_of_nodes = rank.neighbours.is_quiet
-        """A task that is placed changes nothing but the node that it is given to."""
+        """Whether a placement affects only the node that receives the task."""
 
     def apart(self, nodes: Sequence[NodeTally]) -> Iterable[Sequence[NodeTally]]:
-        """Return the nodes of each heap: those that share what changes for all of them."""
+        """Partition the nodes into heaps by the topology domains that they belong to."""
         keys = self.rank.neighbours.keys
         if not keys:
             return [nodes]
@@ -61,7 +58,7 @@ class Rules:
         return grouped.values()
 
     def lets_in(self, on: NodeTally) -> bool:
-        """Say whether the nodes of the heap that this is one of may take a task now."""
+        """Return whether the skew rules currently allow a task in this node's domains."""
         return all(skew.allows(on) for skew in self._of_heap)
 
 
@@ -69,7 +66,7 @@ class Leaf:
     """Nodes that are compared by rank alone."""
 
     def __init__(self, rules: Rules, suited: Sequence[NodeTally], order: Order) -> None:
-        """`order` has the same nodes as `suited`."""
+        """The queue must hold the same nodes as the sequence."""
         self._rules = rules
         if rules.are_of_nodes and rules.rank.spreads_only:
             order.begin()
@@ -78,13 +75,13 @@ class Leaf:
             self._heaps = [_Heap(rules, alike) for alike in rules.apart(suited)]
 
     def best(self) -> Rank | None:
-        """Return the rank of the node that `take` would give, or None."""
+        """Return the rank of the node that `take` would return, or None."""
         found = self._find()
         return None if found is None else found[0]
 
     def take(self) -> NodeTally | None:
-        """Return the best node for one more task, or None when no node takes it."""
-        if self._rules.are_of_nodes and len(self._heaps) == 1:  # nothing to compare it with
+        """Return the best node for the next task, or None if no node can run it."""
+        if self._rules.are_of_nodes and len(self._heaps) == 1:  # nothing to compare
             return None if self._heaps[0].top() is None else self._heaps[0].take()
         found = self._find()
         return None if found is None else found[1].take()
@@ -99,12 +96,12 @@ class Leaf:
 
 
 class _Heap:
-    """Nodes that change together, best first."""
+    """The nodes of one combination of topology domains, best first."""
 
     def __init__(
         self, rules: Rules, nodes: Iterable[NodeTally], order: Order | None = None
     ) -> None:
-        """`order` has nodes that are ranked only when they may be the best."""
+        """Nodes from the queue are ranked lazily, only when they may be the best."""
         self._rules = rules
         self._order = order
         self._nodes = rules.rank.of_all(nodes)
@@ -115,17 +112,19 @@ class _Heap:
         self._given: NodeTally | None = None
 
     def top(self) -> tuple[Rank, NodeTally] | None:
-        """Return the best node that takes a task, with its rank in this heap."""
+        """Return the best node that can run a task, with its rank in this heap."""
         self._settle()
         return self._nodes[0] if self._nodes else None
 
     def take(self) -> NodeTally:
-        """Take out the top. The caller adds a task to its tally before it asks again."""
+        """Pop the top node. The caller must add the task to that node before the next call."""
         self._given = heapq.heappop(self._nodes)[1]
         return self._given
 
     def _settle(self) -> None:
-        """Put the node given last to where its tally says it belongs; then drop full ones."""
+        """Re-rank the last chosen node, restore parked nodes that are eligible, and drop
+        full ones.
+        """
         if self._given is not None:
             self._push(self._given)
             self._given = None
@@ -153,7 +152,7 @@ class _Heap:
         heapq.heappush(self._nodes, (self._rules.rank(on), on))
 
     def _is_ready(self, on: NodeTally) -> bool:
-        """Say whether a node takes a task now; if it may later, let it wait aside."""
+        """Return whether a node can run a task now. Park it if only the skew prevents that."""
         if not self._rules.takes_more(on):
             return False
         for skew, waiting in self._waiting:
@@ -164,12 +163,12 @@ class _Heap:
 
 
 class Layout:
-    """Nodes by the values of some keys: the same for all services that ask for these keys."""
+    """Nodes grouped by the values of spread keys, shared by all services with those keys."""
 
     def __init__(self, preferences: Sequence[str], nodes: Sequence[NodeTally]) -> None:
         self.nodes = nodes
         self.below: list[Layout] = []
-        """By the values of the first key, in their order; none without a key."""
+        """One child per value of the first key, sorted by value. Empty if there are no keys."""
         if preferences:
             by_value: dict[str, list[NodeTally]] = {}
             for on in nodes:
@@ -185,17 +184,17 @@ class Layout:
         return self._suited[ids]
 
     def order(self, ids: frozenset[str]) -> Order:
-        """Return them in the order that all groups share."""
+        """Return the shared queue of the nodes that have one of these ids."""
         if ids not in self._orders:
             self._orders[ids] = Order(self.suited(ids))
         return self._orders[ids]
 
 
 class Branch:
-    """Nodes that share the values of some keys, or (the root) all of them."""
+    """A subtree: the nodes that share the values of some keys. The root holds all nodes."""
 
     def __init__(self, rules: Rules, layout: Layout) -> None:
-        """Nodes that take no task count but are never given."""
+        """Infeasible nodes contribute to the task counts but are never chosen."""
         self._below = [Branch(rules, below) for below in layout.below]
         self._leaf: Leaf | None = None
         self._is_alone = rules.are_of_nodes
@@ -203,7 +202,7 @@ class Branch:
         self._is_known = False
         self._tasks: int
         if self._below:
-            # A branch knows its own kind.
+            # Private access to an instance of the same class.
             self._tasks = sum(branch._tasks for branch in self._below)  # noqa: SLF001
         else:
             service_id = rules.rank.service_id
@@ -211,7 +210,7 @@ class Branch:
             self._leaf = Leaf(rules, layout.suited(rules.suited), layout.order(rules.suited))
 
     def best(self) -> Rank | None:
-        """Return the rank of the node that `take` would give, or None."""
+        """Return the rank of the node that `take` would return, or None."""
         if not self._is_known:
             self._best = self._look()
             self._is_known = self._is_alone
@@ -224,9 +223,9 @@ class Branch:
         return None if branch is None else branch.best()
 
     def take(self) -> NodeTally | None:
-        """Return the best node for one more task, or None when no node takes it.
+        """Return the best node for the next task, or None if no node can run it.
 
-        The caller adds the task to that node's tally before it takes again.
+        The caller must add the task to that node before the next call.
         """
         if self._leaf is not None:
             found = self._leaf.take()
@@ -238,9 +237,9 @@ class Branch:
         return found
 
     def _best_below(self) -> Branch | None:
-        """Return the branch with the fewest tasks; of equal ones that with the best node."""
+        """Return the child with the fewest tasks. The rank of its best node breaks ties."""
         ranked = [
-            (branch._tasks, rank, branch)  # noqa: SLF001 - a branch knows its own kind
+            (branch._tasks, rank, branch)  # noqa: SLF001 - same class
             for branch in self._below
             if (rank := branch.best()) is not None
         ]

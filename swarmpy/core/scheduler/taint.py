@@ -1,7 +1,7 @@
-"""Taints keep tasks off a node; tolerations let some come, or stay for a while.
+"""Taints and tolerations: which taints keep a task off a node, and when they evict it.
 
-A toleration of a limited time lets tasks stay, counted from when the taint was put on; it
-lets none come, since they would have to leave again at once.
+A time-limited toleration lets a running task stay, counted from when the taint was added. It does
+not admit new tasks, because they would soon be evicted again.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _REFUSES = frozenset({TAINT_EFFECT_NO_SCHEDULE, TAINT_EFFECT_NO_EXECUTE})
 
 
 class Tolerance(NamedTuple):
-    """A toleration, to be compared and hashed."""
+    """A toleration in hashable form."""
 
     key: str
     is_any_value: bool
@@ -40,7 +40,7 @@ class Tolerance(NamedTuple):
     stay_s: float | None
 
     def covers(self, taint: Taint) -> bool:
-        """Say whether it is about this taint."""
+        """Return whether the toleration matches this taint."""
         return (
             self.effect in {0, taint.effect}
             and (self.key == taint.key or (self.is_any_value and not self.key))
@@ -74,7 +74,7 @@ def refusing(tolerated: Iterable[Tolerance], node: Node) -> list[Taint]:
 
 
 def unwelcome(tolerated: Iterable[Tolerance], node: Node) -> int:
-    """Return how many of a node's taints say that other nodes are preferred."""
+    """Return the number of untolerated prefer-no-schedule taints on a node."""
     if not node.spec.taints:
         return 0
     known = list(tolerated)
@@ -86,7 +86,7 @@ def unwelcome(tolerated: Iterable[Tolerance], node: Node) -> int:
 
 
 def leave_at_ms(tolerated: Iterable[Tolerance], node: Node) -> tuple[int, Taint] | None:
-    """Return when a task must leave a node, and the taint that makes it; None for never."""
+    """Return when a task must be evicted and the taint that causes it, or None for never."""
     if not node.spec.taints:
         return None
     known = list(tolerated)
@@ -102,7 +102,7 @@ def leave_at_ms(tolerated: Iterable[Tolerance], node: Node) -> tuple[int, Taint]
 
 
 def tainted(taints: Iterable[Taint], request: UpdateNodeRequest, now_ms: int) -> list[Taint]:
-    """Return a node's taints after an update. One that was there already keeps its time."""
+    """Return a node's taints after an update. An unchanged taint keeps its timestamp."""
     found = {
         (taint.key, taint.effect): taint
         for taint in taints
@@ -118,6 +118,6 @@ def tainted(taints: Iterable[Taint], request: UpdateNodeRequest, now_ms: int) ->
 
 
 def shown(taint: Taint) -> str:
-    """Return a taint as people write it: "dedicated=db:no-schedule"."""
+    """Format a taint: "dedicated=db:no-schedule"."""
     value = f"={taint.value}" if taint.value else ""
     return f"{taint.key}{value}:{_NAMES.get(taint.effect, '?')}"

@@ -1,21 +1,19 @@
-"""What a group of tasks that are placed together sees around each node.
+"""Tracks tasks per topology domain, for affinity, anti-affinity and topology spread.
 
-Within one group only tasks of its own service are added, so what it says of others does not
-change meanwhile. What it says of itself changes in one of three ways:
+A domain is the set of nodes that share a value of a topology key. One `TopologyIndex` serves a
+whole decision. It scans the nodes once per key, on first use, and is then updated per placement.
 
-- **an anti-affinity, or an affinity, that is required** only goes from yes to no: a first
-  task, when there is none yet, may go anywhere, and the others must follow it;
-- **a preference** changes for all nodes of a value at once;
-- **a skew** goes back and forth: a value that has enough may take more once the lowest has
-  caught up.
+While a group is placed, only tasks of its own service are added, so its terms about other services
+do not change. Its terms about itself change in one of three ways:
 
-Where no two nodes share a value, the second is a matter of the node just given, and the
-third lets a node wait until the lowest count is high enough. See leaf.py.
+- **A required affinity or anti-affinity** only goes from passing to failing. With an affinity, the
+  first task may go anywhere, and the others must follow it.
+- **A preference** changes for all nodes of a domain at once.
+- **A skew** changes in both directions: a full domain accepts tasks again once the emptiest one
+  has caught up.
 
-Which services have tasks where: counted by the values of the keys that tasks ask about.
-
-One index serves a whole decision. A key costs one look at each node, the first time that
-somebody asks; from then on it grows with every task that is placed.
+If every domain is a single node, a preference only changes for the node just chosen, and a skew
+parks that node until the minimum count is high enough. See spread.py.
 """
 
 from __future__ import annotations
@@ -31,11 +29,11 @@ from swarmpy.core.scheduler.node_info import Load, NodeTally
 from swarmpy.pb.objects_pb2 import Service
 
 Counts: TypeAlias = dict[str, int]
-"""Service id -> its tasks; there are no zeros."""
+"""Service id -> number of tasks. Zero counts are omitted."""
 
 
 class Domains:
-    """The nodes of the swarm, grouped by whatever key is asked for."""
+    """Task counts per topology domain, indexed lazily for each key."""
 
     def __init__(self, nodes: Iterable[NodeTally], services: Mapping[str, Service]) -> None:
         self._nodes = list(nodes)
@@ -45,11 +43,11 @@ class Domains:
         self._selected: dict[Term, frozenset[str]] = {}
         self._repellers: dict[Term, dict[str, set[str]]] = {}
         for on in self._nodes:
-            for term, owners in on.repels.items():
+            for term, owners in on.anti_affinities.items():
                 self._repel(term, on, owners)
 
     def add(self, on: NodeTally, load: Load) -> None:
-        """Count a task that was just given to a node."""
+        """Count a task that was just assigned to a node."""
         for key, counts_by_value in self._by_key.items():
             value = find_value(key, on.node)
             if value is not None:
@@ -59,17 +57,17 @@ class Domains:
             self._repel(term, on, {load.service_name})
 
     def of(self, key: str) -> Mapping[str, Counts]:
-        """Return, for each value of the key, which services have how many tasks there."""
+        """Return the task counts by service for each value of the key."""
         found = self._by_key.get(key)
         return self._index(key) if found is None else found
 
     def is_local(self, key: str) -> bool:
-        """Say whether no two nodes share a value of the key."""
+        """Return whether every domain of the key is a single node."""
         self.of(key)
         return key in self._local
 
     def selected(self, term: Term) -> frozenset[str]:
-        """Return the ids of the services that a term is about."""
+        """Return the ids of the services that a term selects."""
         if term not in self._selected:
             self._selected[term] = frozenset(
                 service_id
@@ -79,30 +77,30 @@ class Domains:
         return self._selected[term]
 
     def name(self, service_id: str) -> frozenset[str]:
-        """Return the name of a service; none when it is not known any more."""
+        """Return a set with the service's name, or an empty set if the service no longer exists."""
         service = self._services.get(service_id)
         return frozenset() if service is None else frozenset({service.spec.name})
 
     def has(self, term: Term, on: NodeTally) -> bool:
-        """Say whether a task that the term is about runs near to this node."""
+        """Return whether a task that the term selects runs in this node's domain."""
         value = find_value(term.key, on.node)
         counts = None if value is None else self.of(term.key).get(value)
         return bool(counts) and not self.selected(term).isdisjoint(counts or ())
 
     def has_anywhere(self, term: Term) -> bool:
-        """Say whether any task that the term is about runs on a node that has its key."""
+        """Return whether a task that the term selects runs on any node that has the term's key."""
         selected = self.selected(term)
         return any(not selected.isdisjoint(counts) for counts in self.of(term.key).values())
 
     def repellers(self, service_id: str) -> list[Term]:
-        """Return the terms of tasks with a node that keep this service away from them."""
+        """Return the required anti-affinity terms of assigned tasks that select this service."""
         service = self._services.get(service_id)
         if service is None:
             return []
         return [term for term in self._repellers if term.selects(service)]
 
     def repelling(self, term: Term, on: NodeTally) -> set[str]:
-        """Return the names of the services that keep others off this node by this term."""
+        """Return the names of the services that have this anti-affinity in the node's domain."""
         value = find_value(term.key, on.node)
         return set() if value is None else self._repellers.get(term, {}).get(value, set())
 
@@ -130,11 +128,11 @@ class Domains:
 
 NEVER = sys.maxsize
 LAST = 1 << 20
-"""More tasks than a service has: nodes without a value come after all that have one."""
+"""Higher than any task count, so that nodes without a value for the key rank last."""
 
 
 class Neighbours:
-    """The surroundings of one group, kept up to date while its tasks are placed."""
+    """The topology as one group sees it, updated while the group's tasks are placed."""
 
     def __init__(
         self,
@@ -144,7 +142,7 @@ class Neighbours:
         suited: Iterable[NodeTally],
         domains: Domains,
     ) -> None:
-        """`suited`: the nodes whose values a skew is about, those that may take the tasks."""
+        """Skews are computed over the domains of the feasible nodes only."""
         self._domains = domains
         self._own = {term for term in terms if service_id in domains.selected(term)}
         self._first = {
@@ -152,9 +150,9 @@ class Neighbours:
             for term in self._own
             if not term.weight and not term.is_anti and not domains.has_anywhere(term)
         }
-        """Affinities to the group itself of which there is no task yet."""
+        """Required affinities to the group's own service that no task satisfies yet."""
         self.is_quiet = not terms and not rules
-        """Nothing is said of others, so nothing changes but the nodes that are given tasks."""
+        """Whether the group has no terms or rules, so a placement affects only the chosen node."""
         self._name = domains.name(service_id)
         self.repellers = domains.repellers(service_id)
         nodes = list(suited) if rules else []
@@ -162,17 +160,17 @@ class Neighbours:
         preferred = [term for term in terms if term.weight]
         shared = {term for term in preferred if term in self._own and not self.is_local(term.key)}
         self.of_node = [term for term in preferred if term not in shared]
-        """Preferences that concern each node by itself."""
+        """Preferences that can be scored for each node independently."""
         self.of_value = [term for term in preferred if term in shared]
-        """Preferences that a task, once placed, changes for all nodes of a value."""
+        """Preferences whose score a placement changes for a whole domain."""
         self.keys = sorted(
             {term.key for term in self.of_value}
             | {skew.key for skew in self.skews if not skew.is_local}
         )
-        """Nodes with the same values of these change together."""
+        """Nodes with the same values of these keys change their score together."""
 
     def add(self, on: NodeTally, load: Load) -> None:
-        """Count a task of the group that was just given to a node."""
+        """Count a task of the group that was just assigned to a node."""
         self._domains.add(on, load)
         if self._first:
             self._first = {term for term in self._first if not self.has(term, on)}
@@ -183,17 +181,19 @@ class Neighbours:
         return self._domains.is_local(key)
 
     def has(self, term: Term, on: NodeTally) -> bool:
-        """Say whether a task that the term is about runs near to this node."""
+        """Return whether a task that the term selects runs in this node's domain."""
         return self._domains.has(term, on)
 
     def may_run(self, term: Term, on: NodeTally) -> bool:
-        """Say whether a required affinity lets a task go to this node."""
+        """Return whether this node satisfies a required affinity."""
         if term in self._first:
             return find_value(term.key, on.node) is not None
         return self.has(term, on)
 
     def repelling(self, on: NodeTally) -> dict[Term, set[str]]:
-        """Return who on this node, or near to it, keeps the group's service away, and why."""
+        """Return the anti-affinity terms that exclude the group from this node, with
+        their owners.
+        """
         found = {term: self._others(term, on) for term in self.repellers}
         return {term: owners for term, owners in found.items() if owners}
 
@@ -201,12 +201,12 @@ class Neighbours:
         return any(self._others(term, on) for term in self.repellers)
 
     def _others(self, term: Term, on: NodeTally) -> set[str]:
-        """Leave out the service itself: what an older version of it said is over."""
+        """Exclude the service itself: the terms of its older versions no longer apply."""
         return self._domains.repelling(term, on) - self._name
 
 
 class Skew:
-    """How many tasks of a service are at each value of a key, and the lowest such number."""
+    """A service's task count in each domain of a key, and the minimum of those counts."""
 
     def __init__(
         self, rule: SkewRule, service_id: str, suited: Iterable[NodeTally], domains: Domains
@@ -221,7 +221,7 @@ class Skew:
         self._eligible = {value for value in values if value is not None}
         self._having = Counter(self.counts[value] for value in self._eligible)
         self.least = min(self._having, default=0)
-        """Of the values that a suited node has; what runs elsewhere cannot be balanced."""
+        """The minimum over domains with a feasible node. Other domains cannot be balanced."""
 
     def add(self, on: NodeTally) -> None:
         value = find_value(self.key, on.node)
@@ -232,11 +232,11 @@ class Skew:
         if value in self._eligible:
             self._having[count] -= 1
             self._having[count + 1] += 1
-            # The one that was lowest is now one higher, so the next lowest number has it.
+            # If no domain has the minimum any more, the new minimum is exactly one higher.
             self.least += self._having[self.least] == 0
 
     def needs(self, on: NodeTally) -> int:
-        """Return how large `least` must be before this node may take one more."""
+        """Return the minimum count at which this node may receive another task."""
         value = find_value(self.key, on.node)
         return NEVER if value is None else self.counts[value] + 1 - self.rule.most
 
@@ -244,14 +244,14 @@ class Skew:
         return self.needs(on) <= self.least
 
     def excess(self, on: NodeTally) -> int:
-        """Return by how much one more would be too many."""
+        """Return by how much another task on this node would exceed the maximum skew."""
         needs = self.needs(on)
         return LAST if needs == NEVER else max(0, needs - self.least)
 
     def rounds(self, on: NodeTally) -> int:
-        """Return how often this node has had its share, where each has a value of its own.
+        """Return how many multiples of the maximum skew this node has, for single-node domains.
 
-        Unlike `excess` this changes for no other node when one is given a task.
+        Unlike `excess`, this does not change for other nodes when one node receives a task.
         """
         value = find_value(self.key, on.node)
         return LAST if value is None else self.counts[value] // self.rule.most

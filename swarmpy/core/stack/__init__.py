@@ -1,0 +1,1 @@
+"""Plans stack deployments, keeps their revision history and evaluates their outcome."""

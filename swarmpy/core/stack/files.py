@@ -1,4 +1,4 @@
-"""What becomes of a stack's configs and secrets: see file_versions.py."""
+"""Plans the changes to a stack's configs and secrets. See model/file_versions.py for versioning."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ R = TypeVar("R", Config, Secret)
 
 @dataclass(frozen=True, slots=True)
 class FilePlan(Generic[R]):
-    """What becomes of a stack's configs, or of its secrets."""
+    """The changes to a stack's configs, or to its secrets."""
 
     ids: dict[str, str]
-    """Name in the manifest -> id of the revision that is wanted."""
+    """Name in the manifest -> id of the desired version."""
     create: tuple[R, ...]
     actions: dict[str, str]
     """Name in the manifest -> "created", "updated" or "unchanged"."""
     unwanted: tuple[R, ...]
-    """Revisions that the manifest no longer means; some may still be referred to."""
+    """Versions that the manifest no longer uses. Some may still be referenced."""
 
 
 def plan_files(
@@ -41,11 +41,12 @@ def plan_files(
     new_id: Callable[[], str],
     leaves: Callable[[str], bool],
 ) -> FilePlan[R]:
-    """Return which revisions to make and which are no longer meant; all of a name that is not
-    wanted are so if it `leaves`.
+    """Return the versions to create and those that the manifest no longer uses.
+
+    A file that is missing from the manifest is only dropped if `should_prune` accepts its name.
 
     Raises:
-        AlreadyExists: something outside the stack has one of the names.
+        AlreadyExists: an object outside the stack has one of the names.
     """
     names = {row.spec.name for row in present}
     foreign: set[str] = set()
@@ -82,6 +83,6 @@ def plan_files(
 
 def _of_others(kind: str, name: str) -> AlreadyExists:
     return AlreadyExists(
-        f"a {kind} named {name!r} exists already, and not in this stack",
-        remedy=f"name it otherwise in the stack, or remove it: swarmpy {kind} rm {name}",
+        f"{kind} {name!r} already exists outside this stack",
+        remedy=f"rename it in the stack, or remove it: swarmpy {kind} rm {name}",
     )

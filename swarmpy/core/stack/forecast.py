@@ -1,6 +1,6 @@
-"""Says what a change will do to tasks: which start, are replaced or stop, and which nodes get them.
+"""Predicts which tasks a change will start, replace or stop, and the nodes that will get them.
 
-The scheduler's own decision is asked, as if every new task waited at once beside those that stay.
+It runs the real scheduler as if all new tasks were pending at once, next to the tasks that remain.
 """
 
 from __future__ import annotations
@@ -29,20 +29,18 @@ from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 @dataclass(frozen=True, slots=True)
 class Swarm:
-    """What there is, but for the services that change."""
+    """The cluster state that a forecast starts from."""
 
     nodes: Sequence[Node]
     tasks: Sequence[Task]
     around: Around
     now_ms: int
     find_volume: Find = lambda _name: None
-    """Finds a volume as it will be."""
+    """Looks up a volume as it will be after the change."""
 
 
 def forecast(services: Iterable[Service], swarm: Swarm) -> list[TaskForecast]:
-    """Return what becomes of the tasks of each service whose row is as given, or is removing;
-    nothing of those whose tasks stay as they are.
-    """
+    """Return a forecast for each of these new, updated or removed services whose tasks change."""
     own: dict[str, list[Task]] = {}
     for task in swarm.tasks:
         if keeps_slot(task):
@@ -68,8 +66,10 @@ def forecast(services: Iterable[Service], swarm: Swarm) -> list[TaskForecast]:
 def _placed(
     made: Iterable[Task], staying: Sequence[Task], tallies: Mapping[str, NodeTally], swarm: Swarm
 ) -> Iterator[Placement]:
-    """Yield what becomes of new tasks: round by round, as the first task with a pinned volume
-    decides where the others go.
+    """Yield the placements of the new tasks.
+
+    This takes several rounds, because the first task of a pinned volume decides where the others
+    go.
     """
     pinned: dict[str, Volume] = {}
 
@@ -106,7 +106,7 @@ def _on(volume: Volume, node_id: str) -> Volume:
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """One service's tasks that end, and those that are made."""
+    """The tasks of one service that stop, and those that are created."""
 
     service: str
     ended: Sequence[Task]
@@ -136,7 +136,7 @@ class _Change:
 
 
 def _slots(service: Service, present: Iterable[Task], nodes: Iterable[Node]) -> Iterable[SlotKey]:
-    """Return the slots that a service will fill; a replicated one keeps those that it has."""
+    """Return the slots that a service will fill. A replicated service keeps its existing ones."""
     match mode_of(service):
         case "global" | "global_job":
             return [(0, node.id) for node in nodes if takes_tasks(service.spec.task, node)]
@@ -154,7 +154,7 @@ def _slots(service: Service, present: Iterable[Task], nodes: Iterable[Node]) -> 
 
 
 def _made(service: Service, key: SlotKey) -> Task:
-    """Return a task as the loops would make it, that waits for nothing but a node."""
+    """Return the task that the orchestrator would create, in the PENDING state."""
     slot, node_id = key
     task = new_task(service, slot=slot, node_id=node_id)
     task.id = f"{service.id}.{slot or node_id}"

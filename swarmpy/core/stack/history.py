@@ -1,6 +1,6 @@
-"""What a stack was deployed as: kept without the contents of its files, and put together again.
+"""Stack revision history: stores deployed specs and restores them for a rollback.
 
-The contents stay where they are, in versions of configs and secrets, which a revision names.
+A revision does not copy file contents. It refers to the config and secret versions that hold them.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec, StackSpec
 
 REVISIONS_KEPT = 10
-"""Of each stack. One more keeps one more spec, and every version of its files."""
+"""Per stack. Each one retains a spec and the versions of its files."""
 
 
 def remember(
     spec: StackSpec, config_ids: Mapping[str, str], secret_ids: Mapping[str, str]
 ) -> StackRevision:
-    """Return the revision of a spec. The ids say which rows hold its files, by their names."""
+    """Return the revision for a spec. The mappings give the id of each file by name."""
     revision = StackRevision(spec=spec)
     kept = revision.spec
     for files, ids, rows in (
@@ -46,10 +46,10 @@ def recall(
     config: Callable[[str], Config | None],
     secret: Callable[[str], Secret | None],
 ) -> StackSpec:
-    """Return the spec as it was deployed. `config` and `secret` find rows by their ids.
+    """Return the spec as it was deployed. `config` and `secret` look up objects by id.
 
     Raises:
-        NotFound: a file of it was removed since.
+        NotFound: one of its files has since been removed.
     """
     spec = StackSpec()
     spec.CopyFrom(revision.spec)
@@ -67,8 +67,8 @@ def _fill(
         row = find(row_id)
         if row is None:
             raise NotFound(
-                f"what {one.name} held then was removed since",
-                remedy="deploy the manifest of that time instead",
+                f"the version of {one.name} that this revision used has been removed",
+                remedy="deploy that revision's manifest instead",
             )
         one.data = row.spec.data
         one.entries.update(row.spec.entries)
@@ -107,9 +107,9 @@ def _is_good(revision: StackRevision) -> bool:
 
 
 def index_of(services: Iterable[Service], cron_jobs: Iterable[CronJob], revision: int) -> int:
-    """Return a number that is another one once the stack is: its services, cron jobs or manifest.
+    """Return a fingerprint that changes when the stack's services, cron jobs or revision change.
 
-    How many tasks a service that scales itself runs makes no difference.
+    The replica count of an autoscaled service does not affect it.
     """
     seen = hashlib.sha256(str(revision).encode())
     for service in sorted(services, key=lambda row: row.spec.name):

@@ -1,4 +1,4 @@
-"""Which networks of a stack to make, to relabel and to remove."""
+"""Plans which networks of a stack to create, update and remove."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
 FIXED = ("driver", "internal", "subnet", "mtu_bytes", "ipv6", "ipv6_subnet")
-"""Fields that containers rely on: they cannot change while the network lives."""
-FREE_ONE = "choose another subnet, or none to get a free one"
+"""Fields that containers depend on, and that cannot change while the network exists."""
+FREE_ONE = "choose another subnet, or omit it to have one allocated"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +35,13 @@ def plan_networks(
     new_id: Callable[[], str],
     leaves: Callable[[str], bool],
 ) -> NetworkPlan:
-    """Return what becomes of a stack's networks. What is not wanted goes if `leaves` its name.
+    """Return the changes to a stack's networks.
+
+    A network that is missing from the manifest is only removed if `should_prune` accepts its name.
 
     Raises:
-        AlreadyExists: something outside the stack has one of the names.
-        Clash: a network would have to change in place, or subnets overlap.
+        AlreadyExists: a network outside the stack has one of the names.
+        Clash: an immutable field would change, or subnets overlap.
     """
     by_name = {row.spec.name: row for row in present}
     create: list[Network] = []
@@ -53,8 +55,8 @@ def plan_networks(
             actions[spec.name] = "created"
         elif row.stack_id != stack_id:
             raise AlreadyExists(
-                f"a network named {spec.name!r} exists already, and not in this stack",
-                remedy="name it otherwise in the stack, or declare it external",
+                f"network {spec.name!r} already exists outside this stack",
+                remedy="rename it in the stack, or declare it external",
             )
         elif row.spec == spec:
             actions[spec.name] = "unchanged"
@@ -68,21 +70,21 @@ def plan_networks(
 
 
 def refuse_overlap(spec: NetworkSpec, others: Iterable[Network], nodes: Iterable[Node]) -> None:
-    """Raise Clash when a new network asks for what another one has, or a node for itself."""
+    """Raise Clash if a new network's subnet overlaps with another network or a node's subnet."""
     other = clashing_network(spec, others)
     if other is not None and (both := overlap_of(spec, other)):
         raise Clash(
-            f"network {spec.name!r} asks for {both[0]}, which overlaps with "
+            f"network {spec.name!r} requests {both[0]}, which overlaps with "
             f"{both[1]} of network {other.spec.name!r}",
             remedy=FREE_ONE,
         )
     for subnet in filter(None, (spec.subnet, spec.ipv6_subnet)):
         for hidden in hidden_by(subnet, nodes):
-            raise Clash(f"network {spec.name!r} asks for {subnet}, but {hidden}", remedy=FREE_ONE)
+            raise Clash(f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=FREE_ONE)
 
 
 def refuse_if_used(leaving: Iterable[Network], staying: Iterable[Service | CronJob]) -> None:
-    """Raise InUse when a service or cron job that stays uses a network that goes."""
+    """Raise InUse if a remaining service or cron job uses a network that would be removed."""
     names = {reference: row.spec.name for row in leaving for reference in (row.id, row.spec.name)}
     for user in staying if names else ():
         is_service = isinstance(user, Service)
@@ -91,7 +93,7 @@ def refuse_if_used(leaving: Iterable[Network], staying: Iterable[Service | CronJ
             if attachment.network in names:
                 raise InUse(
                     f"network {names[attachment.network]!r} is used by {kind} "
-                    f"{user.spec.name!r}, which stays",
+                    f"{user.spec.name!r}, which is not being removed",
                     remedy=f"remove it first: swarmpy {noun} rm {user.spec.name}",
                 )
 
@@ -105,5 +107,5 @@ def _refuse_change(old: NetworkSpec, new: NetworkSpec) -> None:
         raise Clash(
             f"network {new.name!r} cannot change its {field} from {getattr(old, field)!r} to "
             f"{getattr(new, field)!r} while it exists",
-            remedy="give it another name in the manifest, or remove the stack first",
+            remedy="rename it in the manifest, or remove the stack first",
         )

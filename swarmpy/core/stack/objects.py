@@ -1,6 +1,6 @@
-"""Which rules of a stack to make, to change and to remove: from load balancers to role bindings.
+"""Plans the changes to a stack's load balancers, routes, network policies and RBAC objects.
 
-They are rules and hold nothing: each may change in place, and goes at once.
+These objects hold no data, so they can be updated in place and deleted immediately.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ KINDS: Mapping[str, type[Rule]] = {
     "roles": Role,
     "role_bindings": RoleBinding,
 }
-"""Table, and field of a StackSpec -> what its rows are."""
+"""Table name, which is also the StackSpec field name -> object type."""
 NOUNS = {
     "load_balancers": "load balancer",
     "routes": "route",
@@ -44,7 +44,7 @@ NOUNS = {
 
 @dataclass(slots=True)
 class RulePlan:
-    """What to write, table by table."""
+    """The writes to make, with the table of each."""
 
     create: list[tuple[str, Rule]] = field(default_factory=list)
     update: list[tuple[str, str, Any]] = field(default_factory=list)
@@ -60,11 +60,13 @@ def plan_rules(
     new_id: Callable[[], str],
     leaves: Callable[[str, str], bool],
 ) -> RulePlan:
-    """Return what becomes of a stack's rules. `present` has all rows of each table. What is not in
-    `spec` goes if `leaves` its kind and name.
+    """Return the changes to these objects. The mapping holds all existing objects by table.
+
+    An object that is missing from `spec` is only deleted if `should_prune` accepts its kind and
+    name.
 
     Raises:
-        AlreadyExists: a rule outside the stack has one of the names.
+        AlreadyExists: an object outside the stack has one of the names.
     """
     plan = RulePlan()
     for table, kind in KINDS.items():
@@ -73,8 +75,8 @@ def plan_rules(
             row = by_name.get(wanted.name)
             if row is not None and row.stack_id != stack_id:
                 raise AlreadyExists(
-                    f"a {NOUNS[table]} named {wanted.name!r} exists already, and not in this stack",
-                    remedy="name it otherwise in the stack",
+                    f"{NOUNS[table]} {wanted.name!r} already exists outside this stack",
+                    remedy="rename it in the stack",
                 )
             if row is None:
                 plan.create.append((table, kind(id=new_id(), stack_id=stack_id, spec=wanted)))

@@ -8,7 +8,7 @@
 | superseded  | the stack or one of its services was changed again while it was in progress        |
 
 A failed revision can still succeed, for example after `service resume`. A success becomes final
-after `PROBATION_MS`; until then, tasks that crash take it back.
+after `PROBATION_MS`; until then, crashing tasks revoke it.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ class Verdict:
     outcome: RevisionOutcome.ValueType
     message: str = ""
     look_again_ms: int | None = None
-    """When it may change by time alone."""
+    """When the outcome may change through time alone."""
     has_crashes: bool = False
-    """The cause is tasks that ended, and not a later change or an outage."""
+    """The cause is terminated tasks, and not a later change or an outage."""
 
 
 SUCCEEDED = Verdict(REVISION_OUTCOME_SUCCEEDED)
@@ -135,7 +135,7 @@ def infer(
 
 @dataclass(frozen=True, slots=True)
 class _Judge:
-    """Judges one service of a revision."""
+    """Evaluates one service of a revision."""
 
     service: Service
     revision: StackRevision
@@ -189,7 +189,7 @@ class _Judge:
         return self._task(task, failures)
 
     def _task(self, task: Task, failures: Sequence[Task]) -> Verdict:
-        """Judge a task that should be running. `failures` are the crashed tasks of its slot."""
+        """Evaluate a task that should be running. `failures` are its slot's crashed tasks."""
         steady_at_ms = None
         if is_ready(task):
             steady_at_ms = readiness_since_ms(task) + (RECOVERY_MS if failures else STEADY_MS)
@@ -200,7 +200,7 @@ class _Judge:
         is_given_up = task.desired_state == TASK_STATE_COMPLETE
         if is_given_up or len(failures) >= FAILURES_ALLOWED:
             last = failures[-1] if failures else task
-            message = f"{task_name(last)} does not stay up: {why_ended(last)}"
+            message = f"{task_name(last)} does not stay running: {why_ended(last)}"
             return Verdict(REVISION_OUTCOME_FAILED, message, steady_at_ms, bool(failures))
         why = task.pending_reason or f"{task_name(task)} is not ready"
         if steady_at_ms is not None:
@@ -208,13 +208,13 @@ class _Judge:
         return self._waiting(why, has_crashes=bool(failures))
 
     def _was_rolled_out(self) -> bool:
-        """Return whether the update is over; it passes over nodes that are paused."""
+        """Return whether the update has completed. It skips paused nodes."""
         rollout = self.service.rollout
         is_current_one = rollout.spec_version == self.service.spec_version
         return is_current_one and rollout.state == ROLLOUT_STATE_COMPLETED
 
     def _has_crashed(self, task: Task) -> bool:
-        """Return whether a task of this revision ended although it should run."""
+        """Return whether a task of this revision terminated although it should run."""
         if task.spec_version != self.service.spec_version:
             return False
         ended = has_failed(task) or (has_completed(task) and not may_end(self.service, task))
@@ -226,9 +226,9 @@ class _Judge:
         at_ms = max(self.revision.created_at_ms, self.service.rollout.completed_at_ms) + limit_ms
         if self.now_ms < at_ms or self.service.paused:
             look_again_ms = None if self.service.paused else at_ms
-            message = f"{name} had not come up: {why}"
+            message = f"{name} was not ready yet: {why}"
             return Verdict(REVISION_OUTCOME_IN_PROGRESS, message, look_again_ms, has_crashes)
-        message = f"{name} did not come up within {seconds(limit_ms)}: {why}"
+        message = f"{name} did not become ready within {seconds(limit_ms)}: {why}"
         return Verdict(REVISION_OUTCOME_FAILED, message)
 
 

@@ -1,8 +1,8 @@
-"""What a stack's manifest asks to change: wanted minus present, for every kind of object.
+"""Plans a stack deployment: the difference between its manifest and the current state.
 
-Apply a plan in one transaction, in the order of its fields. Networks, configs and secrets
-go last; a network's subnet is not handed out again while tasks still have addresses in it.
-An empty manifest removes the stack.
+Apply a plan in one transaction, in the order of its fields. Networks, configs and secrets are
+deleted last, and a network's subnet is not reallocated while tasks still have addresses in it. An
+empty manifest removes the stack.
 """
 
 from __future__ import annotations
@@ -47,18 +47,20 @@ R = TypeVar("R", Network, Config, Secret)
 NO_FIELDS: Mapping[str, Sequence[FieldChange]] = {}
 
 Leaves: TypeAlias = Callable[[str, str], bool]
-"""Of the kind and name of something in the stack that is not in its manifest: whether it goes."""
+"""Given the kind and name of a stack object that is not in the manifest, whether to remove it."""
 
 
 def all_leave(_kind: str, _name: str) -> bool:
-    """Say that a stack is what its manifest says, and nothing else."""
+    """Prune every object that is not in the manifest."""
     return True
 
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """What the swarm holds, in whichever stack or in none: all services, cron jobs, networks and
-    tasks; of configs and secrets, at least the stack's, and every revision of what is named.
+    """The current cluster state, across all stacks.
+
+    It must hold all services, cron jobs, networks and tasks. Of the configs and secrets it needs at
+    least the stack's own, and every version of those that the manifest refers to.
     """
 
     services: Sequence[Service] = ()
@@ -66,22 +68,24 @@ class Present:
     networks: Sequence[Network] = ()
     nodes: Sequence[Node] = ()
     volumes: Sequence[Volume] = ()
-    """Those that stay."""
+    """Excludes volumes that are being removed."""
     stacks: Container[str] = ()
-    """Ids of the stacks that there are: what a stack left behind, one of its name takes up."""
+    """Ids of the existing stacks. A stack adopts the volumes of a removed stack of the
+    same name.
+    """
     configs: Sequence[Config] = ()
     secrets: Sequence[Secret] = ()
     tasks: Iterable[Task] = ()
     revisions: Iterable[Revision] = ()
     rules: Mapping[str, Sequence[Rule]] = field(default_factory=dict)
-    """All load balancers, routes and network policies, by table."""
+    """All load balancers, routes, network policies and RBAC objects, by table."""
     remembered: Collection[str] = ()
-    """Ids of the configs and secrets that past deployments of the stack had."""
+    """Ids of the configs and secrets that the stack's earlier revisions use."""
 
 
 @dataclass(frozen=True, slots=True)
 class StackPlan:
-    """What to write. New rows carry their id, their stack and a resolved spec."""
+    """The writes to make. New objects have their id, their stack id and a resolved spec."""
 
     create_networks: tuple[Network, ...]
     update_networks: tuple[tuple[str, NetworkSpec], ...]
@@ -92,20 +96,21 @@ class StackPlan:
     create_services: tuple[Service, ...]
     update_services: tuple[tuple[str, ServiceSpec], ...]
     remove_services: tuple[str, ...]
-    """Ids of services to mark `removing`: their tasks end first."""
+    """Ids of services to mark `removing`. Their tasks stop first."""
     create_cron_jobs: tuple[CronJob, ...]
     update_cron_jobs: tuple[tuple[str, CronJobSpec], ...]
     remove_cron_jobs: tuple[str, ...]
-    """Ids of cron jobs to mark `removing`: their runs end first."""
+    """Ids of cron jobs to mark `removing`. Their runs are removed first."""
     config_ids: Mapping[str, str]
-    """Name in the manifest -> id of the row that holds it."""
+    """Name in the manifest -> id of the version that holds the contents."""
     secret_ids: Mapping[str, str]
     rules: RulePlan
     delete: tuple[DeleteRow, ...]
     """Networks, configs and secrets that nothing in the plan refers to."""
     changes: tuple[StackChange, ...]
-    """One for each name in the manifest, and for each that left it and goes now. What a
-    rollback still needs goes with a later deploy."""
+    """One entry for each object in the manifest, and for each object that is removed now. Objects
+    that a rollback still needs are removed by a later deployment.
+    """
 
 
 def plan(
@@ -115,13 +120,13 @@ def plan(
     new_id: Callable[[], str],
     leaves: Leaves = all_leave,
 ) -> StackPlan:
-    """Return what to write so that the stack becomes what its validated manifest says.
+    """Return the writes that make the stack match its validated manifest.
 
     Raises:
-        AlreadyExists: something outside the stack has one of its names.
-        NotFound: a service refers to, or waits for, what does not exist.
-        InUse: what would go, or come again, is still in use.
-        Clash: a network would have to change in place.
+        AlreadyExists: an object outside the stack has one of its names.
+        NotFound: a service refers to, or depends on, an object that does not exist.
+        InUse: an object to remove is still in use, or one to create is still being removed.
+        Clash: an immutable field of a network would change.
         InvalidInput: a service's mode would change.
     """
     goes = partial(partial, leaves)
@@ -210,9 +215,7 @@ def _unused_files(
     leaving: Iterable[Service],
     present: Present,
 ) -> tuple[DeleteRow, ...]:
-    """Return which (table, row) go now: neither `specs`, nor what services or the stack once were,
-    nor tasks need them.
-    """
+    """Return deletions for the obsolete files that no spec, revision or live task still uses."""
     gone = {row.id for row in leaving}
     past = [row.spec for row in present.revisions if row.service_id not in gone]
     used = files_of([*specs, *past]).union(
@@ -228,7 +231,7 @@ def _unused_files(
 def _file_actions(
     files: FilePlan[Config] | FilePlan[Secret], deleted: Collection[str]
 ) -> dict[str, str]:
-    """Add the names that left the manifest and whose last revision goes now."""
+    """Return the plan's actions, plus "removed" for dropped files with a version deleted now."""
     removed = {family_of(row) for row in files.unwanted if row.id in deleted}
     return {**dict.fromkeys(sorted(removed), "removed"), **files.actions}
 
@@ -243,7 +246,7 @@ def _changes(
 def _fields(
     names: Names, rows: Iterable[Any], updates: Collection[tuple[str, Any]]
 ) -> Mapping[str, Sequence[FieldChange]]:
-    """Return name -> what changes, of each row whose spec is updated."""
+    """Return the changed fields of each updated object, by name."""
     if not updates:
         return NO_FIELDS
     by_id, shown = {row.id: row.spec for row in rows}, names.by_id()

@@ -1,10 +1,8 @@
-"""Which services of a stack to make, to update and to remove.
+"""Plans which services and cron jobs of a stack to create, update and remove.
 
-What is said of services apart from their own manifest: how they scale, how many may be away.
-
-It stays when a service's manifest is applied again, which knows nothing of it.
-
-Which cron jobs of a stack to make, to update and to remove.
+It also merges autoscalers and disruption budgets that are defined as separate objects
+(`ServiceCare`) into their services. They are preserved when the service's own manifest, which does
+not mention them, is applied again.
 """
 
 from __future__ import annotations
@@ -31,11 +29,11 @@ class CronJobPlan:
     update: tuple[tuple[str, CronJobSpec], ...]
     leaving: tuple[CronJob, ...]
     others: tuple[CronJob, ...]
-    """Cron jobs that the manifest does not name, and that stay."""
+    """Cron jobs that are not in the manifest and are kept."""
     actions: dict[str, str]
     """Name -> "created", "updated", "unchanged" or "removed"."""
     jobs: tuple[ServiceSpec, ...]
-    """What the runs of all cron jobs that stay will be."""
+    """The job templates of all cron jobs that remain."""
 
 
 def plan_cron_jobs(
@@ -46,13 +44,14 @@ def plan_cron_jobs(
     new_id: Callable[[], str],
     leaves: Callable[[str], bool],
 ) -> CronJobPlan:
-    """Return what becomes of a stack's cron jobs; what they run is resolved by `names`. What is not
-    wanted goes if `leaves` its name.
+    """Return the changes to a stack's cron jobs, with references resolved through `names`.
+
+    A cron job that is missing from the manifest is only removed if `should_prune` accepts its name.
 
     Raises:
         AlreadyExists: a cron job outside the stack has one of the names.
-        InUse: a cron job of this name is still being removed.
-        NotFound: a job refers to what does not exist.
+        InUse: a cron job of the same name is still being removed.
+        NotFound: a job refers to an object that does not exist.
     """
     by_name = {row.spec.name: row for row in present}
     create: list[CronJob] = []
@@ -86,10 +85,10 @@ def plan_cron_jobs(
 
 
 def resolve_cron_job(spec: CronJobSpec, names: Names) -> CronJobSpec:
-    """Return a copy of `spec` whose job carries ids, as `resolve_references` does.
+    """Return a copy of `spec` with its job's references resolved, as by `resolve_references`.
 
     Raises:
-        NotFound: one line for each name that nothing has.
+        NotFound: one line for each name that does not exist.
     """
     resolved = CronJobSpec()
     resolved.CopyFrom(spec)
@@ -100,8 +99,8 @@ def resolve_cron_job(spec: CronJobSpec, names: Names) -> CronJobSpec:
 def _refuse_taken_by_service(row: CronJob, stack_id: str) -> None:
     if row.stack_id != stack_id:
         raise AlreadyExists(
-            f"a cron job named {row.spec.name!r} exists already, and not in this stack",
-            remedy=f"name it otherwise, or remove it: swarmpy cronjob rm {row.spec.name}",
+            f"cron job {row.spec.name!r} already exists outside this stack",
+            remedy=f"rename it in the stack, or remove it: swarmpy cronjob rm {row.spec.name}",
         )
     if row.removing:
         raise InUse(
@@ -112,13 +111,14 @@ def _refuse_taken_by_service(row: CronJob, stack_id: str) -> None:
 
 Field: TypeAlias = Literal["autoscale", "disruption"]
 FIELDS: Mapping[Field, str] = {"autoscale": "autoscaler", "disruption": "disruption budget"}
-"""Field of a ServiceSpec, and of a ServiceCare -> what people call the object that says it."""
+"""Field name in ServiceSpec and ServiceCare -> display name of the object that sets it."""
 
 
 def keep_care(spec: StackSpec, rows: Mapping[str, Service], unsized: Collection[str]) -> None:
-    """Let the services of `spec` keep what was said of them apart, and `unsized` ones their size.
+    """Carry existing autoscalers and disruption budgets over to the services of `spec`.
 
-    `rows` are the stack's present services by name.
+    The services named in `unsized` also keep their replica count. The mapping holds the stack's
+    existing services by name.
     """
     for service in spec.services:
         row = rows.get(service.name)
@@ -135,12 +135,12 @@ def keep_care(spec: StackSpec, rows: Mapping[str, Service], unsized: Collection[
 def take_care(
     spec: StackSpec, rows: Mapping[str, Service], care: Iterable[ServiceCare]
 ) -> list[StackChange]:
-    """Write to the services of `spec` what `care` says of them; return what that changes.
+    """Apply autoscalers and disruption budgets to the services of `spec`, and return the changes.
 
-    Present services that `spec` does not name are added to it, as they are but for that.
+    A targeted service that exists but is not in `spec` is added to it, otherwise unchanged.
 
     Raises:
-        NotFound: it is said of no service.
+        NotFound: an autoscaler or disruption budget matches no service.
     """
     changes = []
     for one in care:
@@ -158,7 +158,7 @@ def take_care(
 
 
 def _take(care: ServiceCare, service: ServiceSpec, row: Service | None) -> str:
-    """Write it to one service, and say what that is to it."""
+    """Apply the policy to one service, and return "created", "updated" or "unchanged"."""
     [field] = [name for name in FIELDS if care.HasField(name)]
     said = getattr(care, field)
     getattr(service, field).CopyFrom(said)
@@ -174,7 +174,7 @@ def _means(care: ServiceCare, service: ServiceSpec) -> bool:
 
 
 def _said_by(care: ServiceCare) -> tuple[str, str]:
-    """Return the kind and the name of what says it."""
+    """Return the kind and name of the object that defines the policy."""
     [found] = [
         (noun, getattr(care, field).name) for field, noun in FIELDS.items() if care.HasField(field)
     ]
@@ -182,11 +182,11 @@ def _said_by(care: ServiceCare) -> tuple[str, str]:
 
 
 def _nobody(care: ServiceCare) -> NotFound:
-    whom = f"service {care.service!r}" if care.service else "services with its labels"
+    whom = f"service {care.service!r}" if care.service else "services that match its selector"
     kind, name = _said_by(care)
     return NotFound(
-        f"{kind} {name!r} is for {whom}, and there is none",
-        remedy="apply that first, or in the same command",
+        f"{kind} {name!r} targets {whom}, but no such service exists",
+        remedy="apply the service first, or in the same command",
     )
 
 
@@ -195,14 +195,15 @@ class ServicePlan:
     create: tuple[Service, ...]
     update: tuple[tuple[str, ServiceSpec], ...]
     leaving: tuple[Service, ...]
-    """Without the runs of cron jobs: they go with theirs."""
+    """Excludes the runs of cron jobs, which are removed with their cron job."""
     others: tuple[Service, ...]
-    """Services that the manifest does not name, and that stay."""
+    """Services that are not in the manifest and are kept."""
     actions: dict[str, str]
     """Name -> "created", "updated", "unchanged" or "removed"."""
     specs: tuple[ServiceSpec, ...]
-    """What all services that stay will be, and what they were one spec before: a rollback needs
-    what these refer to."""
+    """The new and the previous spec of every remaining service. A rollback needs the objects that
+    these refer to.
+    """
 
 
 def plan_services(
@@ -213,14 +214,15 @@ def plan_services(
     new_id: Callable[[], str],
     leaves: Callable[[str], bool],
 ) -> ServicePlan:
-    """Return what becomes of a stack's services; specs are resolved by `names`. What is not wanted
-    goes if `leaves` its name.
+    """Return the changes to a stack's services, with references resolved through `names`.
+
+    A service that is missing from the manifest is only removed if `should_prune` accepts its name.
 
     Raises:
         AlreadyExists: a service outside the stack has one of the names.
-        InUse: a service of this name is still being removed.
-        NotFound: a service refers to what does not exist.
-        InvalidInput: a service's mode would change, or it would wait for itself.
+        InUse: a service of the same name is still being removed.
+        NotFound: a service refers to an object that does not exist.
+        InvalidInput: a service's mode would change, or its dependencies would form a cycle.
     """
     by_name = {row.spec.name: row for row in present}
     unnamed = _unnamed(wanted, present)
@@ -268,12 +270,12 @@ def _unnamed(wanted: Sequence[ServiceSpec], present: Sequence[Service]) -> list[
 
 
 def _is_own(row: Service, stack_id: str) -> bool:
-    """Say whether a service is the stack's and no run of a cron job, which goes with that."""
+    """Return whether the service belongs to the stack directly, and is not a cron job's run."""
     return row.stack_id == stack_id and not row.cron_job_id
 
 
 def _keep_size(spec: ServiceSpec, row: Service) -> None:
-    """Leave a service that scales itself the size that it has."""
+    """Keep the current replica count of an autoscaled service, clamped to its bounds."""
     if spec.HasField("autoscale") and spec.WhichOneof("mode") == mode_of(row):
         bounds, present = spec.autoscale, size_of(row) or 0
         resize(spec, max(bounds.min_replicas, min(present, bounds.max_replicas)))
@@ -282,14 +284,15 @@ def _keep_size(spec: ServiceSpec, row: Service) -> None:
 def refuse_unknown_dependencies(
     specs: Iterable[tuple[str, ServiceSpec]], names: Collection[str]
 ) -> None:
-    """Raise NotFound when a service, or a cron job, waits for none of `names`, which are those of
-    all services. `specs` are names and what they run.
+    """Raise NotFound if a service or cron job depends on a service that is not in `names`.
+
+    `specs` holds pairs of (service or cron job name, service spec).
     """
     for owner, spec in specs:
         for wait in spec.depends_on:
             if wait.service not in names:
                 raise NotFound(
-                    f"{owner!r} depends on {wait.service!r}, which no service is named",
+                    f"{owner!r} depends on {wait.service!r}, but no such service exists",
                     remedy="correct the name, or add that service",
                 )
 
@@ -297,23 +300,23 @@ def refuse_unknown_dependencies(
 def _refuse_taken(row: Service, stack_id: str) -> None:
     if row.stack_id != stack_id:
         raise AlreadyExists(
-            f"a service named {row.spec.name!r} exists already, and not in this stack",
-            remedy=f"name it otherwise, or remove it: swarmpy service rm {row.spec.name}",
+            f"service {row.spec.name!r} already exists outside this stack",
+            remedy=f"rename it in the stack, or remove it: swarmpy service rm {row.spec.name}",
         )
     refuse_ending(row)
 
 
 def refuse_ending(row: Service) -> None:
-    """Raise InUse while a service is being removed: its name is free when its tasks have ended."""
+    """Raise InUse if the service is being removed. Its name is free once its tasks have stopped."""
     if row.removing:
         raise InUse(
             f"service {row.spec.name!r} is still being removed",
-            remedy=f"try again when its tasks have ended: swarmpy service ps {row.spec.name}",
+            remedy=f"try again when its tasks have stopped: swarmpy service ps {row.spec.name}",
         )
 
 
 def files_of_tasks(leaving: Iterable[Service], tasks: Iterable[Task]) -> Iterator[str]:
-    """Yield what is used by tasks that are not over, of services that stay."""
+    """Yield the configs and secrets that the live tasks of the remaining services use."""
     gone = {row.id for row in leaving}
     for task in tasks:
         if task.status.state <= TASK_STATE_RUNNING and task.service_id not in gone:

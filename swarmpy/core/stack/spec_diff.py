@@ -1,4 +1,4 @@
-"""Names every field in which two specs differ, with what it was and what it is."""
+"""Lists the fields that differ between two specs, with their old and new values."""
 
 from __future__ import annotations
 
@@ -11,17 +11,15 @@ from swarmpy.core.model.enums import word
 from swarmpy.pb.control_pb2 import FieldChange
 
 TEXT_MAX = 200
-"""Characters of one value that are shown."""
+"""Maximum number of characters shown for one value."""
 NAMES = ("name", "target", "network", "service", "key", "path")
-"""What tells items of a list apart: the first of these that they have."""
+"""Fields that identify a list item. The first one that is set is used."""
 
 
 def differences(
     before: Message, after: Message, names: Mapping[str, str], path: str = ""
 ) -> Iterator[FieldChange]:
-    """Yield the fields of two messages of one kind that differ. `names` are ids -> what people
-    call them.
-    """
+    """Yield the differing fields of two messages of one type. `names` maps ids to display names."""
     for field in after.DESCRIPTOR.fields:
         old, new = getattr(before, field.name), getattr(after, field.name)
         if old == new and _is_there(before, field) == _is_there(after, field):
@@ -64,7 +62,7 @@ def _of_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterat
 
 
 def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
-    """Return the items by what they are called; by their number where that is not unique."""
+    """Return the items by name, or by index if their names are missing or not unique."""
     called = [next((str(v) for n in NAMES if (v := getattr(one, n, None))), "") for one in items]
     if "" in called or len({*called}) < len(called):
         called = [str(number) for number in range(len(called))]
@@ -72,7 +70,7 @@ def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
 
 
 def _text(value: Any, names: Mapping[str, str]) -> str:
-    """Return a value in one line, or the beginning of it."""
+    """Format a value on one line, truncated to `TEXT_MAX`."""
     if isinstance(value, bytes):
         return f"{len(value)} bytes"
     if isinstance(value, Message):

@@ -1,4 +1,4 @@
-"""Which volumes of a stack to declare. None is ever removed by a deployment: they hold data."""
+"""Plans which volumes of a stack to declare. A deployment never removes a volume or its data."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 
 FIXED = ("driver", "options", "scope")
-"""Fields that say what the data is in: they cannot change while it is there."""
+"""Fields that determine where the data is stored, and cannot change while the volume exists."""
 
 
 @dataclass(frozen=True, slots=True)
 class VolumePlan:
     create: tuple[Volume, ...]
     update: tuple[tuple[str, VolumeSpec], ...]
-    """Also those that a removed stack of the same name has left behind."""
+    """Includes volumes adopted from a removed stack of the same name."""
     actions: dict[str, str]
     """Name -> "created", "updated" or "unchanged"."""
     find: Find
-    """Finds a volume as it is after the deployment."""
+    """Looks up a volume as it will be after the deployment."""
 
 
 def plan_volumes(
@@ -32,11 +32,11 @@ def plan_volumes(
     stack_id: str,
     new_id: Callable[[], str],
 ) -> VolumePlan:
-    """Return what becomes of a stack's volumes. `stacks` are the ids of all that there are.
+    """Return the changes to a stack's volumes. `stacks` holds the ids of all existing stacks.
 
     Raises:
         AlreadyExists: a volume outside the stack has one of the names.
-        Clash: a volume would have to change in place.
+        Clash: an immutable field would change.
     """
     by_name = {row.spec.name: row for row in present}
     create: list[Volume] = []
@@ -52,8 +52,8 @@ def plan_volumes(
         is_left_behind = bool(row.stack_id) and row.stack_id not in stacks
         if row.stack_id != stack_id and not is_left_behind:
             raise AlreadyExists(
-                f"a volume named {spec.name!r} exists already, and not in this stack",
-                remedy="name it otherwise in the stack, or declare it external",
+                f"volume {spec.name!r} already exists outside this stack",
+                remedy="rename it in the stack, or declare it external",
             )
         _refuse_change(row.spec, spec)
         if row.spec == spec and not is_left_behind:
@@ -65,14 +65,15 @@ def plan_volumes(
 
 
 def refuse_misused(specs: Iterable[tuple[str, ServiceSpec]], find: Find) -> None:
-    """Raise InvalidInput when a service, or a cron job, without lasting names mounts a volume for
-    slots. `specs` are names and what they run.
+    """Raise InvalidInput if a cron job or a service that is not stateful mounts a slot volume.
+
+    `specs` holds pairs of (service or cron job name, service spec).
     """
     for owner, spec in specs:
         for name in misused(spec, find):
             raise InvalidInput(
                 f"{owner}: task.containers.mounts: volume {name!r} has scope slot, "
-                f"expected a stateful service, and {owner!r} is none",
+                f"which needs a stateful service, but {owner!r} is not stateful",
                 remedy="make the service stateful, or give the volume scope node or pinned",
             )
 
@@ -81,7 +82,7 @@ def _refuse_change(old: VolumeSpec, new: VolumeSpec) -> None:
     for field in FIXED:
         if getattr(old, field) != getattr(new, field):
             raise Clash(
-                f"volume {new.name!r} cannot change its {field} while it is there",
-                remedy="give it another name in the manifest, or remove it first: "
+                f"volume {new.name!r} cannot change its {field} while it exists",
+                remedy="rename it in the manifest, or remove it first: "
                 f"swarmpy volume rm {new.name}",
             )

@@ -1,12 +1,12 @@
-"""Sees how far an update has come, slot by slot, from the tasks alone.
+"""Derives the progress of an update, slot by slot, from the tasks alone.
 
-TO_DO      held by tasks of an older spec only
-UNDER_WAY  its new task is not RUNNING and ready yet, or not for long enough
-DONE       its new task has stayed ready for `monitor`, or ended well where it may
-FAILED     a new task ended before it had, was not ready by the progress deadline, or is a pod
-           whose containers crash again and again
+OUTDATED     the slot is occupied only by tasks of an older spec
+IN_PROGRESS  the new task is not running and ready yet, or not for long enough
+DONE         the new task stayed ready for the monitor period, or completed where that is allowed
+FAILED       a new task terminated before that, missed the progress deadline, or is a pod in a
+             crash loop
 
-What failed before somebody said to go on is forgiven: its slot is TO_DO again.
+Failures from before the update was resumed are ignored, and their slots are OUTDATED again.
 """
 
 from __future__ import annotations
@@ -34,33 +34,33 @@ from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 
 class Stage(StrEnum):
-    """What a slot has come to in an update."""
+    """The stage of one slot in an update."""
 
-    TO_DO = "to do"
-    UNDER_WAY = "under way"
+    TO_DO = "outdated"
+    UNDER_WAY = "in progress"
     DONE = "done"
     FAILED = "failed"
 
 
 @dataclass(frozen=True, slots=True)
 class SlotProgress:
-    """One slot in an update."""
+    """The progress of one slot."""
 
     slot: Slot
     stage: Stage
     leaving: tuple[Task, ...] = ()
-    """The tasks that keep it beside its newest one of the spec that is asked for."""
+    """The tasks that occupy the slot besides the newest up-to-date one."""
     taken_over: bool = False
-    """That newest one has proven itself, be it at the second try: the others may go."""
+    """Whether the newest task is stable, possibly after a retry, so that the others can stop."""
     proven_ms: int = 0
-    """When its new task had, or will have, stayed up for long enough; 0 if that is not known."""
+    """When the new task's monitor period ended or will end, or 0 if unknown."""
     next_ms: int | None = None
-    """When it becomes another stage by time alone."""
+    """When the stage will change through time alone."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """All the slots that a service holds."""
+    """The progress of all occupied slots of a service."""
 
     slots: tuple[SlotProgress, ...]
 
@@ -69,7 +69,7 @@ class Progress:
 
     @property
     def proven_ms(self) -> int:
-        """When the last new task that runs had stayed up for long enough; 0 without any."""
+        """The latest end of a running new task's monitor period, or 0 if there is none."""
         return max((entry.proven_ms for entry in self.slots), default=0)
 
     @property
@@ -79,23 +79,23 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Yardstick:
-    """What progress is measured by."""
+    """The criteria that progress is measured against."""
 
     service: Service
     monitor_ms: int
     deadline_ms: int
-    """How long a new task may take to be RUNNING; a task that no node takes ends a rollout so."""
+    """How long a new task may take to become ready. An unschedulable task fails by this."""
     started_ms: int
-    """When the update began, or was resumed."""
+    """When the update started or was resumed."""
     forgiven_ms: int
-    """Tasks made before this that failed are forgiven."""
+    """Failures of tasks created before this time are ignored."""
     now_ms: int
     nodes: Mapping[str, Node]
-    """Those that tasks are on, at least."""
+    """Must include the nodes of the tasks."""
 
 
 def progress_of(tasks: Iterable[Task], yardstick: Yardstick) -> Progress:
-    """Return where each held slot of a service stands; `tasks` are all its tasks."""
+    """Return the progress of each occupied slot. `tasks` are all tasks of the service."""
     return Progress(tuple(_progress(slot, yardstick) for slot in held_slots(tasks).values()))
 
 
@@ -114,7 +114,7 @@ def _progress(slot: Slot, by: Yardstick) -> SlotProgress:
 
 
 def _by_newest(progress: SlotProgress, task: Task, by: Yardstick) -> SlotProgress:
-    """Return what a slot has come to by its newest task alone."""
+    """Return the slot's progress based only on its newest task."""
     if is_ready(task):
         proven_ms = readiness_since_ms(task) + by.monitor_ms
         if proven_ms > by.now_ms:
@@ -134,13 +134,13 @@ def _by_newest(progress: SlotProgress, task: Task, by: Yardstick) -> SlotProgres
 
 
 def _last_ready_ms(task: Task) -> int:
-    """Return when an unready task was ready last; 0 when it never was."""
+    """Return when an unready task was last ready, or 0 if it never was."""
     lost_ms = readiness_since_ms(task)
     return lost_ms if lost_ms > since_ms(task) else 0
 
 
 def _back_since_ms(node: Node | None) -> int:
-    """Return since when a node is up: nobody could see a task get ready while it was not."""
+    """Return when the node came up. Readiness could not be observed while it was down."""
     return 0 if node is None else node.status.since_ms
 
 
@@ -153,7 +153,7 @@ def _failed_early(by: Yardstick, task: Task) -> bool:
 
 
 def _did_not_stay_up(by: Yardstick, task: Task) -> bool:
-    """Say whether a task of this very update ended before it had proven itself."""
+    """Return whether a task of this update terminated before the end of its monitor period."""
     if task.spec_version != by.service.spec_version or not is_current(by.service, task):
         return False
     ended = has_failed(task) or (has_completed(task) and not may_end(by.service, task))

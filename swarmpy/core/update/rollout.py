@@ -1,22 +1,24 @@
-"""Updates a service: moves its slots to what it asks for now, a few at a time.
+"""Rolling updates: moves a service's slots to its current spec, a few at a time.
 
-    batch    `parallelism` slots (0: all; without an update config: 1), the broken ones first
-    order    stop-first: the old task is stopped, the new one, prepared meanwhile, starts when
-             it has ended; start-first: the old one stops once the new one has proven itself
-    proof    the new task is RUNNING and stays so for `monitor` (1 s unless set). Only then is
-             a batch over; `delay` later comes the next
-    budgets  with `max_surge` or `max_unavailable` there are no batches (budget.py)
-    stateful the highest ordinal first, none below its partition; always stop-first, and the new
-             task waits until the old one is known to have ended (one_at_a_time.py)
-    global   nodes that are down or paused are passed over, and updated when they are back
-    failure  a new task ends before it has proven itself, or is not RUNNING within its progress
-             deadline (ten minutes unless set).
-             Past `max_failure_ratio` of the slots: pause (default), rollback, or continue
+    batch    `parallelism` slots (1 by default), unavailable slots first
+    order    stop-first: the new task is prepared while the old one stops, and starts after it;
+             start-first: the old task stops once the new one is stable
+    stable   the new task has been RUNNING for the `monitor` period (1 s by default). A batch ends
+             when all its tasks are stable, and the next one starts `delay` later
+    budgets  `max_surge` or `max_unavailable` replace batches (strategies.py)
+    stateful highest ordinal first, and none below the partition; always stop-first, and the new
+             task waits until the old one is known to have terminated (orchestrator/stop_first.py)
+    global   down and paused nodes are skipped, and updated when they return
+    failure  a new task terminates before it is stable, or is not RUNNING within the progress
+             deadline (ten minutes by default). When more than `max_failure_ratio` of the slots
+             have failed, the failure action applies: pause (default), rollback or continue
 
-All of it is read from the tasks and `service.rollout`, so a new leader goes on in the middle.
-A rollback is the same thing towards the newest revision that came up (success.py), under
-`spec.rollback`: tasks that were not updated yet are what it asks for, and stay untouched. It
-happens once; if it fails too, the rollout pauses. Jobs have no rollout: a new version is a new run.
+All state is derived from the tasks and `service.rollout`, so a new leader resumes an update.
+
+A rollback is an update to the last known good revision (status.py), configured by `spec.rollback`.
+Tasks that had not been updated yet already match that revision and are left alone. It happens only
+once: if the rollback fails too, the rollout pauses. Jobs have no rollout; a new version is a new
+run.
 """
 
 from __future__ import annotations
@@ -46,10 +48,10 @@ from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 def roll_out(
     service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Decision:
-    """Return the next steps of the service's update; `tasks` are all its tasks.
+    """Return the next steps of the service's update. `tasks` are all its tasks.
 
-    `nodes` holds at least those that tasks are on. Tasks that wait for others in their slot
-    are started also when nothing is being updated.
+    `nodes` must include the nodes of the tasks. Tasks that wait for a predecessor in their slot are
+    started even if no update is in progress.
     """
     rows = list(tasks)
     if not may_make_tasks(service):
@@ -71,7 +73,7 @@ def roll_out(
 
 
 def is_at_rest(service: Service, tasks: Iterable[Task]) -> bool:
-    """Say whether nothing is being updated, and nobody waits for another task of its slot."""
+    """Return whether no update is in progress and no task is waiting for a predecessor."""
     holders = [task for task in tasks if keeps_slot(task)]
     one_each = len({key_of(task) for task in holders}) == len(holders)
     return (
@@ -100,7 +102,7 @@ def _begin(update: Update) -> Iterator[tuple[Action, ...]]:
 
 
 def _adopt(service: Service, tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each task of an older version that is just what is asked for."""
+    """Yield a step for each task of an older version that already matches the current spec."""
     for task in tasks:
         older = task.spec_version < service.spec_version
         if older and keeps_slot(task) and is_current(service, task):
@@ -108,7 +110,7 @@ def _adopt(service: Service, tasks: Iterable[Task]) -> Iterator[tuple[Action, ..
 
 
 def _retire(progress: Progress) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that stop what a proven new task has taken over from."""
+    """Yield the steps that stop old tasks whose replacement is stable."""
     for entry in progress.slots:
         if entry.taken_over:
             for task in entry.leaving:

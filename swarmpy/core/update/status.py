@@ -1,8 +1,6 @@
-"""Ends an update: completed, paused, or turned back.
+"""Finishes an update (completed, paused or rolled back) and reports on a revision's health.
 
-Says whether what a service is now has come up: an update that fails returns to nothing else.
-
-Says why no update of a service goes on, for everyone who shows how it stands.
+A failed update only rolls back to a revision that is known to be good.
 """
 
 from __future__ import annotations
@@ -33,17 +31,18 @@ from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
 def why_halted(service: Service) -> str:
-    """Return who or what paused its updates; "" when one may go on."""
+    """Return why the service's updates are paused, or "" if they are not."""
     if service.paused:
-        return "somebody paused its updates"
+        return "paused by a user"
     return service.rollout.message if service.rollout.state == ROLLOUT_STATE_PAUSED else ""
 
 
 def has_come_up(service: Service, tasks: Iterable[Task]) -> bool:
-    """Say whether the present revision has; `tasks` are all those of the service.
+    """Return whether the current revision is known to be good. `tasks` are all the service's.
 
-    Its rollout tells. Where it needed none, as the first version does, one good task is enough;
-    and a service without tasks has nothing that could have failed.
+    The rollout state decides. Without a rollout, as for the first version, one working task is
+    enough.
+    A service without tasks counts as good, because nothing can have failed.
     """
     if service.proven_revision == service.revision:
         return True
@@ -83,17 +82,15 @@ def has_failed_to_come_up(service: Service, tasks: Sequence[Task]) -> bool:
 
 
 def fail(update: Update) -> tuple[Action, ...]:
-    """Turn back if that is asked for and something came up before; else pause.
+    """Roll back if that is the failure action and a good revision exists; otherwise pause.
 
-    What a service has turned back to is itself what came up last, so it never turns to and fro.
+    A rollback's target is itself the last good revision, so rollbacks cannot alternate.
     """
     service, why = update.service, _why(update.progress)
     asked = update.config.failure_action == FAILURE_ACTION_ROLLBACK
     if not asked or service.proven_revision in {0, service.revision}:
         status = _changed(update, ROLLOUT_STATE_PAUSED, why)
-        told = events.of_service(
-            service, "RolloutPaused", f"its update paused: {why}", warning=True
-        )
+        told = events.of_service(service, "RolloutPaused", f"update paused: {why}", warning=True)
         return (SetRollout(service.id, status), told)
     status = RolloutStatus(
         state=ROLLOUT_STATE_ROLLING_BACK,
@@ -101,19 +98,19 @@ def fail(update: Update) -> tuple[Action, ...]:
         started_at_ms=update.now_ms,
         spec_version=service.spec_version + 1,
     )
-    told = events.of_service(service, "RollingBack", f"its update turns back: {why}", warning=True)
+    told = events.of_service(service, "RollingBack", f"rolling back: {why}", warning=True)
     return (SetRollout(service.id, status, service.proven_revision), told)
 
 
 def complete(update: Update) -> tuple[Action, ...]:
-    """Say that every slot has come through; with failures, when they were put up with."""
+    """Mark the update or rollback as finished, and report any tolerated failures."""
     failed = len(update.progress.at(Stage.FAILED))
     if update.status.state == ROLLOUT_STATE_ROLLING_BACK:
         status = _changed(update, ROLLOUT_STATE_ROLLED_BACK, update.status.message)
-        reason, message = "RolledBack", f"it is what it was before: {status.message}"
+        reason, message = "RolledBack", f"rollback completed: {status.message}"
     else:
         status = _changed(update, ROLLOUT_STATE_COMPLETED, _why(update.progress) if failed else "")
-        reason, message = "RolloutCompleted", f"it is updated; {status.message}".rstrip("; ")
+        reason, message = "RolloutCompleted", f"update completed; {status.message}".rstrip("; ")
     status.completed_at_ms = update.now_ms
     told = events.of_service(update.service, reason, message, warning=bool(failed))
     return (SetRollout(update.service.id, status), told)
@@ -131,4 +128,4 @@ def _why(progress: Progress) -> str:
     failed = progress.at(Stage.FAILED)
     ended = [task for slot in failed for task in slot.tasks if has_failed(task)]
     last = f"; {events.task_name(ended[-1])}: {events.why_ended(ended[-1])}" if ended else ""
-    return f"{len(failed)} of {len(progress.slots)} tasks did not come up and stay up{last}"
+    return f"{len(failed)} of {len(progress.slots)} tasks failed to start or stay running{last}"

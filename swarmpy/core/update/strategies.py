@@ -1,21 +1,17 @@
-"""Moves slots as far as budgets allow: so many tasks too many, so many slots without service.
+"""The two update strategies: fixed batches, and surge and unavailability budgets.
 
-    size 4, max_surge 1, max_unavailable 1
+With budgets, for example 4 replicas with max_surge 1 and max_unavailable 1:
 
-    slot 1  old serves, new under way      takes from the surge until the new one is proven
-    slot 2  old stopped, new under way     is missing until the new one is proven
-    slot 3  old serves                     waits: both budgets are used up
-    slot 4  old is broken                  is missing already, so it moves for nothing
+    slot 1  old serving, new starting      uses the surge budget until the new task is stable
+    slot 2  old stopped, new starting      is unavailable until the new task is stable
+    slot 3  old serving                    waits, because both budgets are used up
+    slot 4  old broken                     is already unavailable, so replacing it needs no budget
 
-Of a stateful service the highest slots move first; a broken one below, which would use up the
-budget of those above, moves as well.
-
-There are no batches: what one slot gives back, the next takes in the same look. A task that was
-told to stop counts for nothing any more.
+Budget that one slot releases is used by the next in the same decision. A task that was asked to
+stop no longer counts. A stateful service updates its highest slots first, but a broken lower slot
+is replaced too, because it would otherwise use up the budget of those above it.
 
 Source: Kubernetes, Deployment v1, strategy.rollingUpdate.
-
-Moves one batch of slots to the new spec.
 """
 
 from __future__ import annotations
@@ -44,18 +40,18 @@ def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
 
 
 def batch_size(config: UpdateConfig) -> int:
-    """Return how many slots move at once."""
+    """Return how many slots are updated at a time."""
     return config.parallelism or 1
 
 
 def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
-    """Make the new task; what holds the slot goes on until that has proven itself."""
+    """Create the new task. The old one keeps running until the new one is stable."""
     new = new_task(update.service, slot=slot.number, node_id=slot.node_id)
     return (CreateTask(waiting(new, slot.tasks)),)
 
 
 def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
-    """Stop what holds the slot; the new task is prepared meanwhile and waits for the end."""
+    """Stop the old task. The new one is prepared meanwhile, and starts after it has terminated."""
     stopping = [task for task in slot.tasks if is_live(task) and has_node(task)]
     new = new_task(
         update.service,
@@ -69,29 +65,29 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
 
 
 _ROUNDED_OFF = 1e-9
-"""A ratio of 0.3 of 10 slots is 3, whatever floats make of it."""
+"""Absorbs floating-point error, so that a ratio of 0.3 of 10 slots is exactly 3."""
 
 
 def has_budgets(config: UpdateConfig) -> bool:
-    """Say whether an update moves by budgets, not by batches."""
+    """Return whether the update uses budgets instead of batches."""
     return config.HasField("max_surge") or config.HasField("max_unavailable")
 
 
 def forget_batches(config: UpdateConfig) -> None:
-    """Take out what batches go by: beside budgets it would contradict them."""
+    """Clear the batch settings, which conflict with budgets."""
     config.ClearField("parallelism")
     config.ClearField("delay_s")
 
 
 def move_all_at_once(config: UpdateConfig) -> None:
-    """Let an update, whose order is given, move every slot at the same time."""
+    """Configure an update to replace every slot at the same time. Its order must be set."""
     forget_batches(config)
     starts_first = config.order == UPDATE_ORDER_START_FIRST
     (config.max_surge if starts_first else config.max_unavailable).ratio = 1.0
 
 
 def within_budgets(update: Update) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each slot that may move now; those that serve nobody take nothing."""
+    """Yield a step for each slot that the budgets allow now. Unavailable slots need no budget."""
     every = update.progress.slots
     surge, missing_most = budgets(update.config, len(every))
     surging = sum(_is_double(one) for one in every)
@@ -108,8 +104,9 @@ def within_budgets(update: Update) -> Iterator[tuple[Action, ...]]:
 
 
 def budgets(config: UpdateConfig, size: int) -> tuple[int, int]:
-    """Return how many tasks may be too many, and how many slots may be missing; never both 0,
-    also where ratios of a small service come to nothing.
+    """Return (max surge, max unavailable) in slots.
+
+    They are never both 0, even if the ratios of a small service round down to that.
     """
     surge = resolved(config.max_surge, size, rounds_up=True)
     missing = resolved(config.max_unavailable, size, rounds_up=False)
@@ -117,7 +114,7 @@ def budgets(config: UpdateConfig, size: int) -> tuple[int, int]:
 
 
 def resolved(budget: Budget, size: int, *, rounds_up: bool) -> int:
-    """Return how many of `size` a budget comes to."""
+    """Convert a budget, which is a count or a ratio of `size`, to a count."""
     if budget.WhichOneof("budget") != "ratio":
         return budget.count
     share = budget.ratio * size
@@ -125,12 +122,12 @@ def resolved(budget: Budget, size: int, *, rounds_up: bool) -> int:
 
 
 def _is_double(one: SlotProgress) -> bool:
-    """Say whether an old task still serves beside the new one."""
+    """Return whether an old task is still live next to the new one."""
     return one.stage != Stage.TO_DO and any(is_live(task) for task in one.leaving)
 
 
 def _serves(one: SlotProgress) -> bool:
-    """Say whether a slot has a task that can be counted on: an old one, or a proven new one."""
+    """Return whether the slot has a serving old task or a stable new one."""
     if one.stage == Stage.TO_DO:
         return one.slot.runs
     return one.taken_over or any(counts_for_service(task) for task in one.leaving)

@@ -1,4 +1,4 @@
-"""One look at one service's update: what it is to become, how far it is, how fast to go."""
+"""A snapshot of one service's update: its status, configuration and progress."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, FAILURE_ACTION_CONTINUE, UpdateConfig
 
 DEFAULT_MONITOR_S = 1.0
-"""How long a new task must stay up.
+"""How long a new task must stay up to count as stable.
 
-Longer finds slower crashes before they spread, and makes every batch so much longer.
+A longer period catches slower crashes before they spread, but adds that time to every batch.
 """
 DEFAULT_PROGRESS_DEADLINE_S = 600.0
-"""How long a new task may take to be RUNNING.
+"""How long a new task may take to reach RUNNING.
 
-Longer lets large images come over slow lines, and finds later that no node takes a task.
+A longer deadline allows large images on slow links, but detects unschedulable tasks later.
 """
 SETTLED = frozenset({ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK})
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A service on its way to what it asks for now."""
+    """The state of a service's update at one point in time."""
 
     service: Service
     status: RolloutStatus
-    """As it is stored, or as it begins now."""
+    """The stored status, or a new one if the update starts now."""
     config: UpdateConfig
     progress: Progress
     to_do: tuple[Slot, ...]
@@ -50,17 +50,16 @@ class Update:
 
     @property
     def in_order(self) -> list[Slot]:
-        """What is to move, in order: what does not run first; of a stateful service the last."""
+        """The slots to update, in order: unavailable ones first, or highest first if stateful."""
         if is_stateful(self.service):
             return sorted(self.to_do, key=lambda slot: -slot.number)
         return sorted(self.to_do, key=lambda slot: slot.runs)
 
     @property
     def is_active(self) -> bool:
-        """There is something to go on with, or to begin.
+        """Whether there is an update to start or continue.
 
-        A pause after a failure holds for its version, one that somebody asked for until they
-        say so.
+        A pause after a failure lasts for that spec version. A pause by a user lasts until resumed.
         """
         if self.service.paused or self.status.state == ROLLOUT_STATE_PAUSED:
             return False
@@ -68,7 +67,7 @@ class Update:
 
     @property
     def has_failed(self) -> bool:
-        """More slots have failed than its config puts up with."""
+        """Whether more slots have failed than the configuration tolerates."""
         failed = len(self.progress.at(Stage.FAILED))
         allowed = self.config.max_failure_ratio * len(self.progress.slots)
         return failed > allowed and self.config.failure_action != FAILURE_ACTION_CONTINUE
@@ -79,7 +78,7 @@ class Update:
 
     @property
     def next_batch_ms(self) -> int | None:
-        """From when the next batch may begin; None while one is under way or none is left."""
+        """When the next batch may start, or None if a batch is in progress or none is left."""
         if self.progress.at(Stage.UNDER_WAY) or not self.to_do:
             return None
         proven_ms = self.progress.proven_ms
@@ -87,7 +86,7 @@ class Update:
 
 
 def look(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int) -> Update:
-    """Return how the update of `service` stands; `tasks` are all its tasks."""
+    """Return the current state of the service's update. `tasks` are all its tasks."""
     status = _status(service, now_ms)
     config = _config(service, status)
     monitor_ms = int((config.monitor_s or DEFAULT_MONITOR_S) * 1000)
@@ -108,12 +107,12 @@ def look(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now
 
 
 def deadline_ms(config: UpdateConfig) -> int:
-    """Return how long a new task may take to be RUNNING."""
+    """Return how long a new task may take to reach RUNNING."""
     return int((config.progress_deadline_s or DEFAULT_PROGRESS_DEADLINE_S) * 1000)
 
 
 def _status(service: Service, now_ms: int) -> RolloutStatus:
-    """Return the stored status if it is about this version and not over; else a new one."""
+    """Return the stored status if it is unfinished and for this version, or else a new one."""
     stored = service.rollout
     if stored.spec_version == service.spec_version and stored.state not in SETTLED:
         return stored
@@ -130,12 +129,12 @@ def _config(service: Service, status: RolloutStatus) -> UpdateConfig:
 
 
 def _waits_for_its_node(task: Task, nodes: Mapping[str, Node]) -> bool:
-    """Say whether the one node that its slot is on is down: it is updated once that is back."""
+    """Return whether this is a global task on a down node. It is updated when the node returns."""
     _, node_id = key_of(task)
     return is_down(nodes.get(node_id))
 
 
 def _is_paused(slot: Slot, nodes: Mapping[str, Node]) -> bool:
-    """Say whether the slot's one node takes no new task, so that its task stays as it is."""
+    """Return whether this is a global slot on a paused node, whose task is left unchanged."""
     node = nodes.get(slot.node_id)
     return node is not None and node.spec.availability == AVAILABILITY_PAUSE

@@ -1,7 +1,7 @@
-"""What a task needs of a node, and the interface of everything that can refuse a node.
+"""A task's scheduling requirements, and the interface of the filters that check them.
 
-A filter is asked only when the task needs something of it. `passes` is on the hot path and
-builds no text; `sentence` does, for people, whether the node passed or not.
+A filter runs only if it applies to the task. `passes` is on the hot path and builds no strings.
+`explain` builds the user-facing message, for passing and failing nodes alike.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from swarmpy.core.scheduler.topology import Domains, Neighbours
 from swarmpy.pb.objects_pb2 import Task
 
 _SAME_ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}
-"""What some engines say, and what it is called here."""
+"""Architecture names that some engines report -> canonical names."""
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """What a task asks of a node; the same for all tasks of one service and spec version."""
+    """What a task requires of a node. It is the same for all tasks of one service version."""
 
     service_id: str
     nano_cpus: int
     memory_bytes: int
     disk_bytes: int
     generic: tuple[tuple[str, int], ...]
-    """Kinds and how many of each."""
+    """Pairs of (resource kind, count)."""
     constraints: tuple[str, ...]
     platforms: frozenset[tuple[str, str]]
     max_replicas_per_node: int
@@ -42,7 +42,7 @@ class Need:
     terms: tuple[Term, ...]
     skews: tuple[SkewRule, ...]
     plugins: frozenset[str] = frozenset()
-    """Of an engine: "log/journald", "volume/nfs"."""
+    """Engine plugins, such as "log/journald" or "volume/nfs"."""
     priority: int = 0
     pod_security: str = ""
     """The Pod Security Standard that the task was admitted under, if any."""
@@ -52,14 +52,14 @@ class Need:
 
     @property
     def around(self) -> Neighbours:
-        """What runs around each node. Asked only after `among`."""
-        assert self.neighbours is not None, "a need is held against nodes among others"
+        """The group's view of the topology. Only available after `with_topology`."""
+        assert self.neighbours is not None, "the requirements have no topology yet"
         return self.neighbours
 
     def among(self, domains: Domains, suited: Iterable[NodeTally]) -> Need:
-        """Return the same need, of tasks about to be placed among what is there.
+        """Return a copy that is bound to the cluster's topology.
 
-        `suited` are the nodes that pass the filters on what a node is.
+        The nodes are those that pass the node filters.
         """
         neighbours = Neighbours(self.service_id, self.terms, self.skews, suited, domains)
         return replace(self, neighbours=neighbours)
@@ -95,26 +95,26 @@ class Filter(ABC):
 
     @abstractmethod
     def asked(self, need: Need) -> bool:
-        """Say whether the task needs anything of this filter."""
+        """Return whether the filter applies to the task."""
 
     @abstractmethod
     def passes(self, need: Need, on: NodeTally) -> bool:
-        """Say whether the node has what is needed."""
+        """Return whether the node meets the requirement."""
 
     @abstractmethod
     def wish(self, need: Need) -> str:
-        """Return what is needed, the same for every node: "2.0 cpus"."""
+        """Describe the requirement, independent of any node: "2.0 cpus"."""
 
     @abstractmethod
     def sentence(self, need: Need, on: NodeTally) -> str:
-        """Return what is needed and what this node has, with numbers."""
+        """Describe the requirement and what this node has, with numbers."""
 
     @abstractmethod
     def help(self, need: Need, on: NodeTally) -> str:
-        """Return what would make a node that fails pass."""
+        """Suggest how to make a failing node pass."""
 
 
 def platform_key(system: str, machine: str) -> tuple[str, str]:
-    """Return a platform in the one spelling that can be compared."""
+    """Return a platform in canonical form, for comparison."""
     machine = machine.casefold()
     return system.casefold(), _SAME_ARCHITECTURE.get(machine, machine)

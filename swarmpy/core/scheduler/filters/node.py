@@ -1,7 +1,4 @@
-"""Filters on what a node is. Their answer changes only when the node does.
-
-The filter on the plugins of a node's engine.
-"""
+"""Node filters: conditions on a node's own attributes, which placing a task does not change."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, NODE_STATE_DOWN
 
 
 class Plugins(Filter):
-    """The engine has the drivers that the task's logs and volumes need, or does not say."""
+    """The engine has the task's log and volume drivers, or does not report its plugins."""
 
     name = "plugins"
 
@@ -52,7 +49,7 @@ def _plugin_names(plugins: Iterable[str]) -> str:
 
 
 class Ready(Filter):
-    """The node's agent holds a session, its engine answers, and it takes tasks."""
+    """The node's agent has a session, its engine responds, and the node is active."""
 
     name = "ready"
 
@@ -70,23 +67,23 @@ class Ready(Filter):
         if node.status.state == NODE_STATE_DOWN:
             return f"is down: {node.status.message or 'its heartbeats have stopped'}"
         if not is_ready(node):
-            return "has not been heard of since the present leader took over"
+            return "has not connected since the current leader was elected"
         if node.status.engine_silence:
-            return f"takes nothing now: {node.status.engine_silence}"
+            return f"is unavailable: {node.status.engine_silence}"
         return _availability(node)
 
     def help(self, need: Need, on: NodeTally) -> str:
         if on.node.status.engine_silence:
-            return f"start the engine of {on.name} again"
+            return f"restart the engine on {on.name}"
         if not is_ready(on.node):
-            return f"start {on.name} again"
+            return f"restart {on.name}"
         if on.node.in_maintenance:
             return f"swarmpy node maintenance --clear {on.name}"
         return f"swarmpy node update --availability active {on.name}"
 
 
 class Kept(Filter):
-    """No task of a higher priority waits for room on the node."""
+    """No higher-priority task is nominated for the node."""
 
     name = "priority"
 
@@ -94,38 +91,38 @@ class Kept(Filter):
         return True
 
     def passes(self, need: Need, on: NodeTally) -> bool:
-        return not on.kept_for or not _before(need, on)
+        return not on.nominated or not _before(need, on)
 
     def wish(self, need: Need) -> str:
-        return "a node that is not kept for tasks of a higher priority"
+        return "a node that is not reserved for higher-priority tasks"
 
     def sentence(self, need: Need, on: NodeTally) -> str:
         names = _before(need, on)
         if not names:
-            return "is kept for nobody of a higher priority"
-        return f"is kept for {' and '.join(names)}, of a higher priority than {need.priority}"
+            return "is not reserved for a higher-priority task"
+        return f"is reserved for {' and '.join(names)}, with a priority above {need.priority}"
 
     def help(self, need: Need, on: NodeTally) -> str:
-        return f"wait until {' and '.join(_before(need, on))} has its node, or raise the priority"
+        return f"wait until {' and '.join(_before(need, on))} is scheduled, or raise the priority"
 
 
 def _availability(node: Node) -> str:
     if node.spec.availability == AVAILABILITY_PAUSE:
-        return "is paused: it keeps its tasks and takes no new ones"
+        return "is paused: it keeps its tasks and accepts no new ones"
     if node.in_maintenance:
-        return "is in maintenance: it gives its tasks away until that is over"
+        return "is in maintenance: it is drained until the window ends"
     if is_drained(node):
-        return "is drained: it gives its tasks away"
+        return "is drained: its tasks are moved to other nodes"
     return "is ready and active"
 
 
 def _before(need: Need, on: NodeTally) -> list[str]:
-    """Return the services that a node is kept for before others of this priority."""
-    return sorted({name for priority, name in on.kept_for.values() if priority > need.priority})
+    """Return the services with a higher-priority task that is nominated for the node."""
+    return sorted({name for priority, name in on.nominated.values() if priority > need.priority})
 
 
 class Constraints(Filter):
-    """The node has the labels, role, name or platform that the service insists on."""
+    """The node meets the service's placement constraints."""
 
     name = "constraint"
 
@@ -158,7 +155,7 @@ class Constraints(Filter):
 
 
 class Taints(Filter):
-    """The task tolerates whatever keeps tasks off the node."""
+    """The task tolerates every taint that blocks scheduling on the node."""
 
     name = "taint"
 
@@ -169,7 +166,7 @@ class Taints(Filter):
         return not refusing(need.tolerated, on.node)
 
     def wish(self, need: Need) -> str:
-        return "a node without taints that it does not tolerate"
+        return "a node without untolerated taints"
 
     def sentence(self, need: Need, on: NodeTally) -> str:
         refuses = refusing(need.tolerated, on.node)
@@ -181,11 +178,11 @@ class Taints(Filter):
     def help(self, need: Need, on: NodeTally) -> str:
         taints = refusing(need.tolerated, on.node)
         flags = " ".join(f"--taint-rm {key}" for key in dict.fromkeys(one.key for one in taints))
-        return f"swarmpy node update {flags} {on.name}, or let the service tolerate it"
+        return f"swarmpy node update {flags} {on.name}, or add a toleration to the service"
 
 
 class Platforms(Filter):
-    """The node's system can run the image."""
+    """The node's OS and architecture can run the image."""
 
     name = "platform"
 
@@ -218,7 +215,7 @@ def _shown(value: str | None) -> str:
 
 
 def _label_edit(constraint: Constraint) -> str:
-    """Return the flag that makes a node meet it; "" where no label of the node's own would."""
+    """Return the `node update` flag that satisfies the constraint, or "" if no node label can."""
     label = constraint.key.removeprefix(NODE_LABEL)
     if label == constraint.key:
         return ""

@@ -1,4 +1,4 @@
-"""All filters, in the order in which people read of them."""
+"""The filter pipeline, in the order in which explanations list the filters."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ USAGE_FILTERS: tuple[Filter, ...] = (
     AntiAffinity(),
 )
 BALANCE_FILTERS: tuple[Filter, ...] = (TopologySpread(),)
-"""Whose answer goes back and forth while tasks are placed; leaf.py keeps to them by itself."""
+"""Filters whose result can change in both directions during placement. spread.py enforces them."""
 FILTERS = NODE_FILTERS + USAGE_FILTERS + BALANCE_FILTERS
 
 
 def asked(filters: Iterable[Filter], need: Need) -> tuple[Filter, ...]:
-    """Return the filters that a task needs something of."""
+    """Return the filters that apply to a task."""
     return tuple(one for one in filters if one.asked(need))
 
 
 def pass_all(filters: Iterable[Filter], need: Need, on: NodeTally) -> bool:
-    """Say whether a node passes every one of these filters."""
-    for one in filters:  # noqa: SIM110  half as fast with all(): this is asked most of all
+    """Return whether a node passes all these filters."""
+    for one in filters:  # noqa: SIM110  hot path; all() is half as fast
         if not one.passes(need, on):
             return False
     return True

@@ -1,8 +1,6 @@
-"""The filters on the disk of a node's engine.
+"""Filters on a node's remaining capacity: CPU, memory, disk, generic resources and host ports.
 
-The filter on what a node has and no engine counts, such as GPUs.
-
-Filters on what is left of a node. Their answer may change with every task that is placed.
+Except for `DiskPressure`, their results can change with every placement.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ NANO = 1_000_000_000
 
 
 class Reservations(Filter):
-    """The node has the cpus and the memory left that the task reserves."""
+    """The node has enough unreserved CPU and memory."""
 
     name = "resources"
 
@@ -26,8 +24,8 @@ class Reservations(Filter):
         return bool(need.nano_cpus or need.memory_bytes)
 
     def passes(self, need: Need, on: NodeTally) -> bool:
-        return (on.nano_cpus + need.nano_cpus <= on.nano_cpus_in_all or not need.nano_cpus) and (
-            on.memory_bytes + need.memory_bytes <= on.memory_bytes_in_all or not need.memory_bytes
+        return (on.nano_cpus + need.nano_cpus <= on.total_nano_cpus or not need.nano_cpus) and (
+            on.memory_bytes + need.memory_bytes <= on.total_memory_bytes or not need.memory_bytes
         )
 
     def wish(self, need: Need) -> str:
@@ -39,11 +37,11 @@ class Reservations(Filter):
     def sentence(self, need: Need, on: NodeTally) -> str:
         parts = []
         if need.nano_cpus:
-            in_all = on.nano_cpus_in_all / NANO
+            in_all = on.total_nano_cpus / NANO
             free = in_all - on.nano_cpus / NANO
             parts.append(f"needs {cpus(need.nano_cpus)}; {free:.1f} of {in_all:.1f} are free")
         if need.memory_bytes:
-            has_bytes = on.memory_bytes_in_all
+            has_bytes = on.total_memory_bytes
             parts.append(
                 f"needs {memory(need.memory_bytes)} of memory; "
                 f"{memory(has_bytes - on.memory_bytes)} of {memory(has_bytes)} are free"
@@ -53,13 +51,13 @@ class Reservations(Filter):
     def help(self, need: Need, on: NodeTally) -> str:
         return make_room(
             on,
-            (need.nano_cpus, on.nano_cpus, on.nano_cpus_in_all, cpus),
-            (need.memory_bytes, on.memory_bytes, on.memory_bytes_in_all, _of_memory),
+            (need.nano_cpus, on.nano_cpus, on.total_nano_cpus, cpus),
+            (need.memory_bytes, on.memory_bytes, on.total_memory_bytes, _of_memory),
         )
 
 
 class MaxReplicas(Filter):
-    """The node has fewer tasks of the service than the service allows on one node."""
+    """The node runs fewer tasks of the service than `max_replicas_per_node`."""
 
     name = "max-replicas"
 
@@ -83,7 +81,7 @@ class MaxReplicas(Filter):
 
 
 class HostPorts(Filter):
-    """Nobody else on the node has the ports that the task opens there."""
+    """The task's host ports are free on the node."""
 
     name = "host-ports"
 
@@ -102,7 +100,7 @@ class HostPorts(Filter):
             for port in sorted(need.ports)
             if port in on.host_ports
         ]
-        return f"needs {self.wish(need)}; {'; '.join(found) or 'nobody uses it here'}"
+        return f"needs {self.wish(need)}; {'; '.join(found) or 'it is free'}"
 
     def help(self, need: Need, on: NodeTally) -> str:
         owners = {on.host_ports[port] for port in need.ports if port in on.host_ports}
@@ -110,8 +108,9 @@ class HostPorts(Filter):
 
 
 def make_room(on: NodeTally, *kinds: tuple[int, int, int, Callable[[int], str]]) -> str:
-    """Return what helps where a node has too little left of some kinds: of each, how much is
-    needed, used, and there in all, and how such an amount is written.
+    """Return the remedy for a node that lacks capacity.
+
+    Each entry is (amount needed, amount reserved, total capacity, formatter).
     """
     too_much, taken = [], []
     for needed, used, in_all, write in kinds:
@@ -120,21 +119,21 @@ def make_room(on: NodeTally, *kinds: tuple[int, int, int, Callable[[int], str]])
         elif needed and needed > in_all - used:
             taken.append(write(needed))
     steps = (
-        [f"reserve at most {' and '.join(too_much)}, all that {on.name} has"] if too_much else []
+        [f"reserve at most {' and '.join(too_much)}, the capacity of {on.name}"] if too_much else []
     )
     if taken:
-        steps.append(f"make room for {' and '.join(taken)} on {on.name}, or reserve less")
+        steps.append(f"free up {' and '.join(taken)} on {on.name}, or reserve less")
     return "; ".join(steps)
 
 
 def cpus(nano_cpus: int) -> str:
-    """Return cpus as people count them: "2.0 cpus"; thousandths where tenths say nothing."""
+    """Format a CPU amount: "2.0 cpus". Use more digits if it is not a whole number of tenths."""
     count = nano_cpus / NANO
     return f"{count:.1f} cpus" if nano_cpus % (NANO // 10) == 0 else f"{count:.3g} cpus"
 
 
 def memory(size_bytes: int) -> str:
-    """Return a size as people write it: "1.5 GiB"."""
+    """Format a size: "1.5 GiB"."""
     size = float(size_bytes)
     for unit in ("B", "KiB", "MiB"):
         if abs(size) < 1024:
@@ -148,7 +147,7 @@ def _of_memory(size_bytes: int) -> str:
 
 
 class GenericResources(Filter):
-    """The node has as many left of what it says it has as the task reserves."""
+    """The node has enough unreserved generic resources, such as GPUs."""
 
     name = "generic-resources"
 
@@ -169,7 +168,7 @@ class GenericResources(Filter):
     def help(self, need: Need, on: NodeTally) -> str:
         missing = [(kind, count) for kind, count in need.generic if not _is_free(kind, count, on)]
         if all(_is_there(kind, count, on) for kind, count in missing):
-            return f"make room for {_counted(missing)} on {on.name}, or reserve less"
+            return f"free up {_counted(missing)} on {on.name}, or reserve less"
         wanted = " ".join(
             f"--generic-resource {kind}={1 if count >= ALL else count}"
             for kind, count in need.generic
@@ -179,19 +178,19 @@ class GenericResources(Filter):
 
 def _is_free(kind: str, count: int, on: NodeTally) -> bool:
     if count >= ALL:
-        return kind in on.generic_in_all and kind not in on.generic
-    return on.generic.get(kind, 0) + count <= on.generic_in_all.get(kind, 0)
+        return kind in on.total_generic and kind not in on.generic
+    return on.generic.get(kind, 0) + count <= on.total_generic.get(kind, 0)
 
 
 def _is_there(kind: str, count: int, on: NodeTally) -> bool:
-    """Say whether the node would have enough if nobody else reserved any."""
-    return kind in on.generic_in_all if count >= ALL else count <= on.generic_in_all.get(kind, 0)
+    """Return whether the node would have enough if nothing were reserved."""
+    return kind in on.total_generic if count >= ALL else count <= on.total_generic.get(kind, 0)
 
 
 def _stock(kind: str, on: NodeTally) -> str:
-    if kind not in on.generic_in_all:
+    if kind not in on.total_generic:
         return "the node has none"
-    in_all = on.generic_in_all[kind]
+    in_all = on.total_generic[kind]
     return f"{max(0, in_all - on.generic.get(kind, 0))} of {in_all} are free"
 
 
@@ -200,7 +199,7 @@ def _counted(generic: Iterable[tuple[str, int]]) -> str:
 
 
 class DiskRoom(Filter):
-    """The node's disk has room for one more task."""
+    """The node is not under disk pressure."""
 
     name = "disk"
 
@@ -211,18 +210,18 @@ class DiskRoom(Filter):
         return not on.node.status.disk_pressure
 
     def wish(self, need: Need) -> str:
-        return "a node whose disk has room"
+        return "a node with free disk space"
 
     def sentence(self, need: Need, on: NodeTally) -> str:
         pressure = on.node.status.disk_pressure
-        return f"its disk is full: {pressure}" if pressure else "its disk has room"
+        return f"its disk is full: {pressure}" if pressure else "has free disk space"
 
     def help(self, need: Need, on: NodeTally) -> str:
-        return f"make room on {on.name}: docker system prune"
+        return f"free up disk space on {on.name}: docker system prune"
 
 
 class DiskReservations(Filter):
-    """The disk has as much left as the task reserves, whether the others use theirs or not."""
+    """The node has enough unreserved disk space, regardless of actual usage."""
 
     name = "disk-reservations"
 
@@ -230,17 +229,17 @@ class DiskReservations(Filter):
         return bool(need.disk_bytes)
 
     def passes(self, need: Need, on: NodeTally) -> bool:
-        return on.disk_bytes + need.disk_bytes <= on.disk_bytes_in_all
+        return on.disk_bytes + need.disk_bytes <= on.total_disk_bytes
 
     def wish(self, need: Need) -> str:
         return _of_disk(need.disk_bytes)
 
     def sentence(self, need: Need, on: NodeTally) -> str:
-        free = on.disk_bytes_in_all - on.disk_bytes
-        return f"needs {self.wish(need)}; {memory(free)} of {memory(on.disk_bytes_in_all)} are free"
+        free = on.total_disk_bytes - on.disk_bytes
+        return f"needs {self.wish(need)}; {memory(free)} of {memory(on.total_disk_bytes)} are free"
 
     def help(self, need: Need, on: NodeTally) -> str:
-        return make_room(on, (need.disk_bytes, on.disk_bytes, on.disk_bytes_in_all, _of_disk))
+        return make_room(on, (need.disk_bytes, on.disk_bytes, on.total_disk_bytes, _of_disk))
 
 
 def _of_disk(size_bytes: int) -> str:

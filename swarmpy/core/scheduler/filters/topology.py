@@ -1,4 +1,4 @@
-"""Filters on what runs near to a node: other services, and the service's own tasks."""
+"""Filters on the tasks in a node's topology domain: affinity, anti-affinity and topology spread."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.core.scheduler.topology import Skew
 
 
 class Affinity(Filter):
-    """Tasks of the services that this one must be near to run there."""
+    """The node's domain runs a task for each required affinity term."""
 
     name = "affinity"
 
@@ -23,18 +23,18 @@ class Affinity(Filter):
         return all(need.around.may_run(term, on) for term in _near(need))
 
     def wish(self, need: Need) -> str:
-        return " and ".join(f"a task of {term.whom} on its {term.key}" for term in _near(need))
+        return " and ".join(f"a task of {term.whom} on the same {term.key}" for term in _near(need))
 
     def sentence(self, need: Need, on: NodeTally) -> str:
         parts = []
         for term in _near(need):
             if need.around.has(term, on):
-                there = "one is there"
+                there = "found one"
             elif need.around.may_run(term, on):
-                there = "there is none anywhere, so the first may be here"
+                there = "none exists yet, so the first may run here"
             else:
                 there = f"none is on {_place(term.key, on)}"
-            parts.append(f"needs a task of {term.whom} on its {term.key}; {there}")
+            parts.append(f"needs a task of {term.whom} on the same {term.key}; {there}")
         return "; ".join(parts)
 
     def help(self, need: Need, on: NodeTally) -> str:
@@ -43,7 +43,7 @@ class Affinity(Filter):
 
 
 class AntiAffinity(Filter):
-    """No task runs there that this service keeps away from, or that keeps away from it."""
+    """No required anti-affinity, of this task or of a task in the node's domain, is violated."""
 
     name = "anti-affinity"
 
@@ -55,21 +55,22 @@ class AntiAffinity(Filter):
         return not any(around.has(term, on) for term in _away(need)) and not around.repels(on)
 
     def wish(self, need: Need) -> str:
-        wishes = [f"no task of {term.whom} on its {term.key}" for term in _away(need)]
+        wishes = [f"no task of {term.whom} on the same {term.key}" for term in _away(need)]
         if need.around.repellers:
-            wishes.append("nobody near who keeps away from it")
+            wishes.append("no anti-affinity conflict with other services")
         return " and ".join(wishes)
 
     def sentence(self, need: Need, on: NodeTally) -> str:
         parts = []
         for term in _away(need):
-            there = f"one is on {_place(term.key, on)}" if need.around.has(term, on) else "none is"
-            parts.append(f"needs no task of {term.whom} on its {term.key}; {there}")
-        for term, owners in need.around.repelling(on).items():
-            parts.append(
-                f"{' and '.join(sorted(owners))} on {_place(term.key, on)} keeps {term.whom} away"
+            there = (
+                f"one is on {_place(term.key, on)}" if need.around.has(term, on) else "found none"
             )
-        return "; ".join(parts) or "nobody near keeps away from it"
+            parts.append(f"needs no task of {term.whom} on the same {term.key}; {there}")
+        for term, owners in need.around.repelling(on).items():
+            where = f"{' and '.join(sorted(owners))} on {_place(term.key, on)}"
+            parts.append(f"{where} has an anti-affinity to {term.whom}")
+        return "; ".join(parts) or "no anti-affinity conflict"
 
     def help(self, need: Need, on: NodeTally) -> str:
         whom = {term.whom for term in _away(need) if need.around.has(term, on)}
@@ -79,9 +80,9 @@ class AntiAffinity(Filter):
 
 
 class TopologySpread(Filter):
-    """One more task here would not make the service's tasks too uneven.
+    """Another task on the node would not exceed the maximum skew.
 
-    Its answer goes back and forth while tasks are placed: leaf.py sees to that.
+    The result can change in both directions during placement, so spread.py enforces it.
     """
 
     name = "topology-spread"
@@ -108,7 +109,7 @@ class TopologySpread(Filter):
             label = skew.key.removeprefix(NODE_LABEL)
             if find_value(skew.key, on.node) is None and label != skew.key:
                 return f"swarmpy node update --label {label}=VALUE {on.name}"
-        return "make room where there are fewer, raise max_skew, or set schedule_anyway"
+        return "add capacity where there are fewer tasks, raise max_skew, or set schedule_anyway"
 
 
 def _near(need: Need) -> Iterable[Term]:
@@ -124,7 +125,7 @@ def _required(need: Need) -> Iterable[Skew]:
 
 
 def _place(key: str, on: NodeTally) -> str:
-    """Return where a node is: "host-1", or "zone north"."""
+    """Describe a node's domain: "hostname host-1" or "zone north"."""
     value = find_value(key, on.node)
     if value is None:
         return f"{on.name}, which has no {key}"
@@ -135,4 +136,4 @@ def _skewed(skew: Skew, on: NodeTally) -> str:
     value = find_value(skew.key, on.node)
     if value is None:
         return f"{on.name} has none"
-    return f"{value} has {skew.counts[value]} tasks and the lowest {skew.least}"
+    return f"{value} has {skew.counts[value]} tasks and the minimum is {skew.least}"
