@@ -1,4 +1,4 @@
-"""Picks one kind of action out of a decision."""
+"""Selects the actions of one type from a decision."""
 
 from __future__ import annotations
 

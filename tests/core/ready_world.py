@@ -1,4 +1,4 @@
-"""A toy world whose tasks may run without being ready."""
+"""A toy cluster whose tasks can be running without being ready."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.core.toy_world import ToyWorld
 @dataclass
 class ReadyWorld(ToyWorld):
     ready_after_ms: dict[str, float] = field(default_factory=dict)
-    """How long tasks of an image run before they are ready; others are so at once."""
+    """By image, how long tasks run before they are ready. Other images are ready at once."""
 
     def ready(self) -> int:
-        """Return how many tasks serve."""
+        """Return the number of serving tasks."""
         return sum(counts_for_service(task) for task in self.tasks())
 
     def say_ready(self, task: Task, *, ready: bool = True) -> bool:
-        """Report that a running task is ready, or is not any more."""
+        """Report a running task's readiness."""
         with self.change() as tx, tx.tasks.edit(task.id) as row:
             row.status.unready = not ready
             row.status.readiness_since_ms = self.clock.now_ms

@@ -1,8 +1,7 @@
-"""A small swarm for tests of decisions: real rows, real actions, obedient agents, no time lost.
+"""A small synchronous cluster for testing decisions: real store and controllers, fake agents.
 
-Each turn every loop decides once on every key and its actions are written, then agents do
-what rows say. When nothing happens any more the clock goes to the next moment that anybody
-waits for.
+In each turn, every controller decides once per key and its actions are committed. The agents then
+act on their tasks. When nothing changes any more, the clock jumps to the next pending deadline.
 """
 
 from __future__ import annotations
@@ -45,12 +44,12 @@ from swarmpy.testing.builders import node, service
 STOP_MS = 200
 """How long a task takes to stop."""
 TURNS = 2000
-"""Without an end after so many turns, decisions fight."""
+"""If the cluster has not settled after this many turns, the controllers are in conflict."""
 TASKS_MAX = 300
 
 
 class ToyClock:
-    """Shows what it is set to."""
+    """A clock that only changes when it is set."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000_000
@@ -62,12 +61,12 @@ class ToyClock:
         return self.now()
 
     async def sleep(self, seconds: float) -> None:
-        raise AssertionError(f"nobody sleeps in a toy world, not even {seconds} s")
+        raise AssertionError(f"unexpected sleep of {seconds} s in a toy cluster")
 
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """What becomes of a task that has started; or it is rejected, and never does."""
+    """How long a started task runs and how it terminates. A REJECTED task never starts."""
 
     runs_ms: int
     ends: TaskState.ValueType = TASK_STATE_FAILED
@@ -79,15 +78,15 @@ def exits(after_ms: int, code: int = 1) -> Fate:
 
 @dataclass
 class ToyWorld:
-    """`fates` says, by image, what becomes of tasks; others run for ever."""
+    """`behaviors` sets, by image, how tasks terminate. Tasks of other images run forever."""
 
     node_count: int = 3
     fates: dict[str, Fate] = field(default_factory=dict)
     never_placed: set[str] = field(default_factory=set)
-    """Images that no node takes."""
+    """Images whose tasks are never scheduled."""
     loops: tuple[type[ControlLoop], ...] = ORCHESTRATION_LOOPS
     watch: Callable[[ToyWorld], None] = lambda _: None
-    """Called after every change, to check what must always hold."""
+    """Called after every commit, to check invariants."""
     clock: ToyClock = field(default_factory=ToyClock)
 
     def __post_init__(self) -> None:
@@ -102,7 +101,7 @@ class ToyWorld:
             for i in range(self.node_count):
                 tx.nodes.create(node(f"n{i + 1}"))
 
-    # --- what people and hosts do
+    # --- user and host actions
 
     @property
     def view(self) -> View:
@@ -116,14 +115,14 @@ class ToyWorld:
             self.apply(entry)
 
     def apply(self, entry: bytes) -> int:
-        """Commit a transaction, as the log would."""
+        """Commit a transaction, as the Raft log would."""
         self._index += 1
         self.store.apply(self._index, entry)
         self.watch(self)
         return self._index
 
     def deploy(self, spec: ServiceSpec, service_id: str = "s1") -> None:
-        """Make a service, or give it a new spec, as the control API does."""
+        """Create a service or update its spec, as the control API does."""
         with self.change() as tx:
             if self.view.services.find(service_id) is None:
                 record(tx, tx.services.create(service(service_id, spec)), "created", self.ids)
@@ -157,7 +156,7 @@ class ToyWorld:
     def kill(self, task: Task) -> None:
         self._report(task, TASK_STATE_FAILED)
 
-    # --- what there is
+    # --- queries
 
     def service(self, service_id: str = "s1") -> Service:
         return self.view.services.get(service_id)
@@ -171,7 +170,7 @@ class ToyWorld:
         return [task for task in self.tasks(service_id) if keeps_slot(task)]
 
     def running(self, service_id: str = "s1") -> list[Task]:
-        """Return the tasks that serve: they run on a node that answers and may go on."""
+        """Return the tasks that are RUNNING, should keep running, and are on a ready node."""
         return [
             task
             for task in self.tasks(service_id)
@@ -181,7 +180,7 @@ class ToyWorld:
         ]
 
     def images(self, service_id: str = "s1") -> list[str]:
-        """Return what runs, slot by slot."""
+        """Return the images of the running tasks, in slot order."""
         rows = sorted(self.running(service_id), key=lambda task: (task.slot, task.node_id))
         return [task.spec.containers[0].image for task in rows]
 
@@ -192,13 +191,13 @@ class ToyWorld:
     def events(self) -> list[Event]:
         return list(self.view.events)
 
-    # --- how time goes by
+    # --- advancing time
 
     def settle(self, for_ms: int = 3_600_000) -> None:
-        """Go on until nothing happens any more, or for so long."""
+        """Run until nothing changes any more, and for at most `for_ms` of virtual time."""
         end_ms = self.clock.now_ms + for_ms
         for _ in range(TURNS):
-            assert len(self.view.tasks) < TASKS_MAX, "tasks are made without end"
+            assert len(self.view.tasks) < TASKS_MAX, "the number of tasks is unbounded"
             self._look_again = []
             if self.decide() | self.work():
                 continue
@@ -207,10 +206,10 @@ class ToyWorld:
                 self.clock.now_ms = end_ms
                 return
             self.clock.now_ms = next_ms
-        raise AssertionError("decisions go on without end")
+        raise AssertionError("the controllers do not converge")
 
     def decide(self) -> bool:
-        """Let every loop decide once; say whether any had something to do."""
+        """Run every controller once, and return whether any of them acted."""
         acted = False
         for loop in self._loops:
             for key in list(loop.keys(self.view)):
@@ -223,7 +222,7 @@ class ToyWorld:
         return acted
 
     def _moments(self) -> Iterator[int]:
-        """Yield the future moments that something waits for."""
+        """Yield the future times at which something is due."""
         now_ms = self.clock.now_ms
         moments = [*self._look_again]
         moments.extend(since_ms + STOP_MS for since_ms in self._stop_since.values())
@@ -236,7 +235,7 @@ class ToyWorld:
         return (moment for moment in moments if moment > now_ms)
 
     def work(self) -> bool:
-        """Do one thing for each task: allocate, place, or what its agent would."""
+        """Advance each task by one step, as the allocator, the scheduler or its agent would."""
         worked = [self._work_on(task) for task in list(self.view.tasks) if is_live(task)]
         return any(worked)
 

@@ -80,13 +80,13 @@ def test_a_service_its_network_and_its_tasks_are_allocated_at_once() -> None:
     ]
 
 
-def test_a_task_gets_the_address_that_its_service_asks_for_or_waits_for_it() -> None:
+def test_a_task_gets_its_static_address_or_waits_for_it() -> None:
     lan = network("lan", subnet="10.1.0.0/24")
     old = holding(task("old", state=TASK_STATE_RUNNING), lan.id, "10.1.0.7/24")
     asks = new("t", "lan")
     asks.spec.networks[0].address = "10.1.0.7"
     assert allocated([asks, old], [lan]) == [
-        SetPendingReason("t", "address 10.1.0.7 of network lan is taken")
+        SetPendingReason("t", "address 10.1.0.7 of network lan is already in use")
     ]
     old.status.state = TASK_STATE_FAILED
     [given_out] = allocated([asks, old], [lan])
@@ -112,32 +112,32 @@ def test_other_tasks_are_left_alone(row: Task) -> None:
 
 
 def test_a_missing_network_is_a_reason_to_wait() -> None:
-    assert allocated([new("t", "back")]) == [SetPendingReason("t", "there is no network 'back'")]
+    assert allocated([new("t", "back")]) == [SetPendingReason("t", "network 'back' not found")]
 
 
-def test_a_network_without_a_subnet_is_a_reason_and_an_event() -> None:
+def test_a_network_without_a_subnet_gives_a_pending_reason_and_an_event() -> None:
     networks = [network("a", subnet="10.5.0.0/24"), network("back", asks="10.5.0.0/16")]
-    tell, reason = allocated([new("t", "back")], networks)
-    assert isinstance(tell, Tell)
+    warning, reason = allocated([new("t", "back")], networks)
+    assert isinstance(warning, Tell)
     assert isinstance(reason, SetPendingReason)
-    assert reason.reason == tell.event.message
+    assert reason.reason == warning.event.message
     assert "overlaps" in reason.reason
 
 
-def test_a_full_network_is_a_reason_and_one_event() -> None:
+def test_a_full_network_gives_pending_reasons_and_one_event() -> None:
     net = network("back", subnet="10.5.0.0/26")
     holders = [
         holding(new(f"h{i}", state=TASK_STATE_RUNNING), net.id, f"10.5.0.{i}/26")
         for i in range(1, 61)
     ]
     actions = allocated([*holders, new("t1", "back"), new("t2", "back"), new("t3", "back")], [net])
-    first, tell, second, third = actions
+    first, warning, second, third = actions
     assert isinstance(first, AllocateTask)
     assert first.addresses[0].address == "10.5.0.61/26"
-    why = "network back has no free address: all 61 that tasks can have in 10.5.0.0/26 are taken"
+    why = "network back has no free address: all 61 assignable addresses in 10.5.0.0/26 are in use"
     assert [second, third] == [SetPendingReason("t2", why), SetPendingReason("t3", why)]
-    assert isinstance(tell, Tell)
-    assert (tell.event.reason, tell.event.object_name) == ("NoAddress", "back")
+    assert isinstance(warning, Tell)
+    assert (warning.event.reason, warning.event.object_name) == ("NoAddress", "back")
 
 
 def test_a_task_that_cannot_have_all_its_addresses_takes_none() -> None:
@@ -168,11 +168,11 @@ def test_the_subnet_of_a_removed_network_is_not_given_while_tasks_live_in_it() -
     assert action == AllocateSubnet("id-back", "10.48.1.0/24")
 
 
-def test_a_refused_port_is_told() -> None:
+def test_a_port_conflict_records_an_event() -> None:
     services = [service("db", mesh(80), holds=[mesh(80)]), service("web", mesh(80))]
-    _, tell = allocated([], services=services)
-    assert isinstance(tell, Tell)
-    assert tell.event.message == "port 80/tcp is published by service db"
+    _, warning = allocated([], services=services)
+    assert isinstance(warning, Tell)
+    assert warning.event.message == "port 80/tcp is already published by service db"
 
 
 @given(st.lists(st.lists(st.sampled_from(["a", "b"]), max_size=2, unique=True), max_size=40))
@@ -184,5 +184,5 @@ def test_no_address_is_ever_given_twice(asks: list[list[str]]) -> None:
         held.address for a in actions if isinstance(a, AllocateTask) for held in a.addresses
     ]
     assert len(addresses) == len(set(addresses))
-    told = {a.task_id for a in actions if isinstance(a, AllocateTask | SetPendingReason)}
-    assert told == {row.id for row in tasks}
+    decided = {a.task_id for a in actions if isinstance(a, AllocateTask | SetPendingReason)}
+    assert decided == {row.id for row in tasks}

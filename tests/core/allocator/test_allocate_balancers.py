@@ -1,4 +1,4 @@
-"""Load balancers get an address on each network, and ports that nobody else publishes."""
+"""Load balancers get a VIP on each network, and ports that do not conflict."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def balancer(name: str, *ports: BalancedPort) -> LoadBalancer:
 
 
 def allocated(rows: list[LoadBalancer], *services: Service) -> dict[str, AllocateBalancer]:
-    """Write what is decided into the rows, and return it."""
+    """Run the allocator, apply its actions to the load balancers, and return them."""
     front = Network(id="f", spec=NetworkSpec(name="front", driver="bridge"), subnet="10.5.0.0/24")
     holdings = Holdings(
         services={row.id: row for row in services},
@@ -45,7 +45,7 @@ def allocated(rows: list[LoadBalancer], *services: Service) -> dict[str, Allocat
     return decided
 
 
-def test_each_gets_an_address_and_what_it_publishes_and_keeps_both() -> None:
+def test_each_gets_an_address_and_its_ports_and_keeps_both() -> None:
     rows = [balancer("a", BalancedPort(port=80, publish=True)), balancer("b", BalancedPort(port=1))]
     decided = allocated(rows)
     assert [one.addresses[0].address for one in decided.values()] == ["10.5.0.1", "10.5.0.2"]
@@ -53,11 +53,11 @@ def test_each_gets_an_address_and_what_it_publishes_and_keeps_both() -> None:
     assert not allocated(rows)
 
 
-def test_a_port_that_a_service_publishes_is_not_given_and_the_address_is() -> None:
+def test_a_port_conflict_with_a_service_does_not_block_the_address() -> None:
     row = balancer("a", BalancedPort(port=80, published=8080))
     owner = service("web", mesh(8080), holds=[mesh(8080)])
     given = allocated([row], owner)["a"]
-    assert given.error == "port 8080/tcp is published by service web"
+    assert given.error == "port 8080/tcp is already published by service web"
     assert given.addresses
     assert not given.ports[0].published
     assert allocated([row])["a"].ports[0].published == 8080
@@ -71,18 +71,18 @@ def test_no_service_gets_the_port_of_a_load_balancer() -> None:
     assert "load balancer a" in str(list(allocate(front)))
 
 
-def test_a_name_that_means_tasks_needs_no_address() -> None:
+def test_dns_mode_needs_no_address() -> None:
     row = balancer("a")
     row.spec.mode = ENDPOINT_MODE_DNS
     assert allocated([row])["a"].addresses == ()
 
 
-def test_ports_answer_at_external_addresses_unless_somebody_else_does() -> None:
+def test_ports_are_published_at_external_addresses_unless_they_conflict() -> None:
     rows = [balancer(name, BalancedPort(port=80)) for name in "ab"]
     for row, addresses in zip(rows, (["10.0.0.1"], ["10.0.0.1", "10.0.0.2"]), strict=True):
         row.spec.external_addresses.extend(addresses)
     decided = allocated(rows)
     assert list(decided["a"].ports[0].addresses) == ["10.0.0.1"]
     assert list(decided["b"].ports[0].addresses) == ["10.0.0.2"]
-    assert decided["b"].error == "port 80/tcp at 10.0.0.1 is published by load balancer a"
+    assert decided["b"].error == "port 80/tcp at 10.0.0.1 is already published by load balancer a"
     assert not allocated(rows)

@@ -28,7 +28,7 @@ def udp(number: int) -> PortConfig:
 
 
 @pytest.mark.parametrize(
-    ("asks", "expected"),
+    ("requests", "expected"),
     [
         ([], []),
         ([mesh(80)], [80]),
@@ -41,39 +41,41 @@ def udp(number: int) -> PortConfig:
     ],
     ids=["none", "given", "dynamic", "two", "given-first", "host", "protocols", "routed"],
 )
-def test_a_service_gets_the_ports_it_asks_for(asks: list[PortConfig], expected: list[int]) -> None:
-    action = written(service("web", *asks))["web"]
+def test_a_service_gets_its_requested_ports(
+    requests: list[PortConfig], expected: list[int]
+) -> None:
+    action = written(service("web", *requests))["web"]
     assert published(action) == expected
     assert not action.error
 
 
-def test_a_taken_port_names_its_owner_and_nothing_is_half_given() -> None:
+def test_a_conflict_names_the_owner_and_allocates_no_port() -> None:
     owner = service("db", mesh(5432), holds=[mesh(5432)])
     action = written(owner, service("web", mesh(80), mesh(5432)))["web"]
-    assert action.error == "port 5432/tcp is published by service db"
+    assert action.error == "port 5432/tcp is already published by service db"
     assert action.ports == ()
 
 
 def test_an_error_that_is_known_is_not_written_again() -> None:
     owner = service("db", mesh(80), holds=[mesh(80)])
     late = service("web", mesh(80))
-    late.allocation_error = "port 80/tcp is published by service db"
+    late.allocation_error = "port 80/tcp is already published by service db"
     assert written(owner, late) == {}
 
 
 def test_a_port_is_free_again_when_its_service_is_gone() -> None:
     late = service("web", mesh(80))
-    late.allocation_error = "port 80/tcp is published by service db"
+    late.allocation_error = "port 80/tcp is already published by service db"
     assert not written(late)["web"].error
 
 
-def test_of_two_that_ask_at_once_the_older_gets_the_port() -> None:
+def test_the_older_of_two_services_gets_a_contested_port() -> None:
     actions = written(service("old", mesh(80)), service("new", mesh(80)))
     assert not actions["old"].error
-    assert actions["new"].error == "port 80/tcp is published by service old"
+    assert actions["new"].error == "port 80/tcp is already published by service old"
 
 
-def test_a_service_that_is_being_removed_keeps_its_ports_and_asks_for_none() -> None:
+def test_a_service_that_is_being_removed_keeps_its_ports_and_gets_no_new_ones() -> None:
     leaving = service("old", mesh(80), holds=[mesh(80)])
     leaving.removing = True
     asking = service("older", mesh(90))
@@ -84,7 +86,7 @@ def test_a_service_that_is_being_removed_keeps_its_ports_and_asks_for_none() -> 
 
 
 @pytest.mark.parametrize(
-    ("held", "asked", "clash"),
+    ("held", "requested", "clash"),
     [
         (host(80), host(80), False),
         (host(80), mesh(80), True),
@@ -94,8 +96,10 @@ def test_a_service_that_is_being_removed_keeps_its_ports_and_asks_for_none() -> 
     ],
     ids=["host-host", "host-mesh", "mesh-host", "mesh-mesh", "other-protocol"],
 )
-def test_only_host_ports_may_be_shared(held: PortConfig, asked: PortConfig, clash: bool) -> None:
-    action = written(service("a", held, holds=[held]), service("b", asked))["b"]
+def test_only_host_ports_may_be_shared(
+    held: PortConfig, requested: PortConfig, clash: bool
+) -> None:
+    action = written(service("a", held, holds=[held]), service("b", requested))["b"]
     assert bool(action.error) is clash
 
 
@@ -112,7 +116,7 @@ def test_an_update_to_a_taken_port_keeps_what_the_service_had() -> None:
     assert action.error
 
 
-def test_when_no_dynamic_port_is_left_the_service_is_told() -> None:
+def test_an_exhausted_dynamic_range_is_reported() -> None:
     full = service("full", *map(mesh, DYNAMIC), holds=list(map(mesh, DYNAMIC)))
     action = written(full, service("web", mesh()))["web"]
     assert action.error == "no port from 30000 to 32767 is free for port 80"
@@ -139,9 +143,9 @@ def write(services: Sequence[Service]) -> None:
         row.allocation_error = action.error
 
 
-@given(asks=st.lists(ASKS, max_size=5))
-def test_no_mesh_port_is_ever_given_twice(asks: list[list[PortConfig]]) -> None:
-    services = [service(f"s{i}", *of_one) for i, of_one in enumerate(asks)]
+@given(requests=st.lists(ASKS, max_size=5))
+def test_no_mesh_port_is_ever_given_twice(requests: list[list[PortConfig]]) -> None:
+    services = [service(f"s{i}", *of_one) for i, of_one in enumerate(requests)]
     write(services)
     write(services)
     held: dict[int, list[PortConfig]] = {}
@@ -152,7 +156,7 @@ def test_no_mesh_port_is_ever_given_twice(asks: list[list[PortConfig]]) -> None:
             held.setdefault(port.published, []).append(port)
     for ports in held.values():
         assert len(ports) == 1 or all(port.mode == host().mode for port in ports)
-    assert not written(*services), "what was decided twice holds"
+    assert not written(*services), "allocation converges"
 
 
 def test_two_services_may_publish_one_port_at_different_addresses() -> None:
@@ -166,5 +170,5 @@ def test_two_services_may_publish_one_port_at_different_addresses() -> None:
     actions = written(here, there, everywhere, again)
     assert not actions["here"].error
     assert not actions["there"].error
-    assert actions["everywhere"].error == "port 80/tcp is published by service here"
-    assert actions["again"].error == "port 80/tcp is published by service there"
+    assert actions["everywhere"].error == "port 80/tcp is already published by service here"
+    assert actions["again"].error == "port 80/tcp is already published by service there"

@@ -47,20 +47,20 @@ def subnets(
             [
                 "10.9.0.0/24",
                 "10.8.0.0/24",
-                "network c has no subnet: every /24 of 10.9.0.0/24, 10.8.0.0/24 is taken "
-                "by a network, or by a node for itself",
+                "network c has no subnet: every /24 of 10.9.0.0/24, 10.8.0.0/24 is in use "
+                "by a network or a node",
             ],
         ),
         (
             [network("a", subnet="10.5.0.0/24"), network("b", asks="10.5.0.0/16")],
             [],
             [],
-            ["network b has no subnet: 10.5.0.0/16 overlaps with another one that is in use"],
+            ["network b has no subnet: 10.5.0.0/16 overlaps with a subnet that is in use"],
         ),
     ],
     ids=["two", "next", "larger", "gap", "held", "asked-first", "host", "exhausted", "overlap"],
 )
-def test_each_network_gets_a_subnet_of_its_own_or_says_why_not(
+def test_each_network_gets_its_own_subnet_or_an_event(
     networks: list[Network], pools: list[str], held: list[str], expected: list[str]
 ) -> None:
     assert subnets(networks, pools, held) == expected
@@ -93,7 +93,7 @@ def test_subnets_from_a_pool_never_overlap(taken: list[str], count: int) -> None
     assert len(given_out) == min(count, len(free)), "nothing free is left unused"
 
 
-def test_a_clash_of_subnets_is_found_before_the_network_is_made() -> None:
+def test_a_subnet_overlap_is_detected_before_the_network_is_created() -> None:
     rows = [network("a", subnet="10.1.0.0/16"), network("b", asks="10.2.0.0/16")]
     assert clashing_network(network("c", asks="10.1.2.0/24").spec, rows) == rows[0]
     assert clashing_network(network("c", asks="10.2.2.0/24").spec, rows) == rows[1]
@@ -115,15 +115,15 @@ def test_a_freed_address_is_given_again_last() -> None:
     assert free.take() == "10.0.0.3/26"
 
 
-def test_an_address_that_somebody_asks_for_is_given_to_nobody_else() -> None:
+def test_a_reserved_address_is_only_allocated_on_request() -> None:
     free = FreeAddresses("10.0.0.0/29", ["10.0.0.1/29"], kept=["10.0.0.2", "10.9.9.9"])
     assert [free.take(), free.take(), free.take(), free.take()] == [
         "10.0.0.3/29", "10.0.0.4/29", "10.0.0.5/29", None,
     ]  # fmt: skip
     assert free.why_not("10.0.0.2") == ""
     assert free.take_this("10.0.0.2") == "10.0.0.2/29"
-    assert free.why_not("10.0.0.2") == "is taken"
-    assert free.why_not("10.0.0.6") == "is none that tasks can have in 10.0.0.0/29"
+    assert free.why_not("10.0.0.2") == "is already in use"
+    assert free.why_not("10.0.0.6") == "is not an assignable address in 10.0.0.0/29"
     free.give_back("10.0.0.2/29")
     assert free.take() is None
 

@@ -62,13 +62,13 @@ def test_a_service_gets_one_address_on_each_of_its_networks() -> None:
     assert given(actions) == {"web": {"id-back": "10.5.0.1", "id-front": "10.6.0.1"}}
 
 
-def test_what_a_service_has_is_kept() -> None:
+def test_existing_addresses_are_kept() -> None:
     assert not allocated([on("back", held={"id-back": "10.5.0.9"})], [BACK])
     more = allocated([on("back", "front", held={"id-back": "10.5.0.9"})], [BACK, FRONT])
     assert given(more) == {"web": {"id-back": "10.5.0.9", "id-front": "10.6.0.1"}}
 
 
-def test_an_address_on_a_network_that_was_left_is_given_back() -> None:
+def test_an_address_is_released_when_the_service_leaves_the_network() -> None:
     held = {"id-back": "10.5.0.9", "id-front": "10.6.0.9"}
     assert given(allocated([on("front", held=held)], [BACK, FRONT])) == {
         "web": {"id-front": "10.6.0.9"}
@@ -76,7 +76,7 @@ def test_an_address_on_a_network_that_was_left_is_given_back() -> None:
     assert given(allocated([on("back", held=held)], [BACK])) == {"web": {"id-back": "10.5.0.9"}}
 
 
-def test_no_address_is_held_by_two() -> None:
+def test_no_address_has_two_owners() -> None:
     t = task("t1", on="n1", state=TASK_STATE_RUNNING)
     t.addresses.add(network_id="id-back", address="10.5.0.3/24")
     others = [on("back", name="db", held={"id-back": "10.5.0.2"}), on("back", name="api")]
@@ -91,34 +91,34 @@ def test_jobs_get_none(mode: str) -> None:
     assert not allocated([job], [BACK])
 
 
-def test_a_service_whose_name_means_its_tasks_gets_none() -> None:
+def test_a_service_in_dns_mode_gets_none() -> None:
     row = on("back", held={"id-back": "10.5.0.9"})
     row.spec.endpoint.mode = ENDPOINT_MODE_DNS
     assert given(allocated([row], [BACK])) == {"web": {}}
 
 
-def test_the_machines_own_network_has_none_and_one_without_subnet_waits() -> None:
+def test_host_networks_and_missing_networks_give_no_address() -> None:
     assert not allocated([on("h", "there-is-none")], [network("h", driver="host")])
 
 
-def test_a_network_that_is_full_is_told_once_and_shown_by_why() -> None:
+def test_a_full_network_is_recorded_once_and_shown_by_why() -> None:
     crowd = []
     for n in range(1, 62):
         t = task(f"t{n}", on="n1", state=TASK_STATE_RUNNING)
         t.addresses.add(network_id="id-small", address=f"10.7.0.{n}/26")
         crowd.append(t)
     row = on("small")
-    write, tell = allocated([row], [SMALL], crowd)
+    write, warning = allocated([row], [SMALL], crowd)
     assert isinstance(write, AllocateVirtualAddresses)
-    why = "network small has no free address: all 61 that tasks can have in 10.7.0.0/26 are taken"
+    why = "network small has no free address: all 61 assignable addresses in 10.7.0.0/26 are in use"
     assert (write.addresses, write.error) == ((), why)
-    assert isinstance(tell, Tell)
-    assert (tell.event.object_name, tell.event.reason) == ("web", "NoVirtualAddress")
+    assert isinstance(warning, Tell)
+    assert (warning.event.object_name, warning.event.reason) == ("web", "NoVirtualAddress")
 
     row.virtual_address_error = write.error
     again = allocated([row], [SMALL], crowd)
     assert [action for action in again if isinstance(action, AllocateVirtualAddresses)] == []
     shown = explain_service(row, Situation([], [row], [crowd[0]], now_ms=0))
-    assert shown.summary.endswith(f"no virtual address, so its name means its tasks: {why}")
+    assert shown.summary.endswith(f"no virtual address, so its name resolves to its tasks: {why}")
 
     assert given(allocated([row], [SMALL], crowd[:-1])) == {"web": {"id-small": "10.7.0.61"}}

@@ -39,12 +39,14 @@ def test_each_overlay_gets_the_lowest_number_that_is_free(
     assert numbers(*networks) == [AllocateVxlanId(*one) for one in expected]
 
 
-def test_an_overlay_for_which_no_number_is_left_says_so() -> None:
+def test_exhausted_vxlan_ids_record_an_event() -> None:
     taken = [overlay(f"n{number}", number) for number in range(4097, 4100)]
-    [tell] = numbers(*taken, overlay("web"))
-    assert isinstance(tell, Tell)
-    assert (tell.event.reason, tell.event.object_name) == ("NoVxlanId", "web")
-    assert tell.event.message == "network web has no VXLAN id: all from 4097 to 4099 are taken"
+    [warning] = numbers(*taken, overlay("web"))
+    assert isinstance(warning, Tell)
+    assert (warning.event.reason, warning.event.object_name) == ("NoVxlanId", "web")
+    assert (
+        warning.event.message == "network web has no VXLAN id: all ids from 4097 to 4099 are in use"
+    )
 
 
 def test_a_task_waits_for_an_overlay_without_a_number() -> None:
@@ -59,7 +61,7 @@ def test_a_task_waits_for_an_overlay_without_a_number() -> None:
         held=HeldAddresses(lambda _: []),
         vxlan_ids=range(4097, 4100),
     )
-    *_, told, reason = allocate(holdings)
-    assert isinstance(told, Tell)
+    *_, warning, reason = allocate(holdings)
+    assert isinstance(warning, Tell)
     assert isinstance(reason, SetPendingReason)
     assert reason.reason.startswith("network web has no VXLAN id")

@@ -48,10 +48,10 @@ WRITER = task("writer", TASK_STATE_RUNNING, volumes={"data": "v"})
 
 CASES = {
     "owner removed": (volume("other"), [OTHER], "other"),
-    "owner down, machine rejoined": (volume("new"), [OLD_DOWN, REJOINED], "new"),
-    "owner down, other machine": (volume("other"), [OLD_DOWN, OTHER], "old"),
+    "owner down, host rejoined": (volume("new"), [OLD_DOWN, REJOINED], "new"),
+    "owner down, other host": (volume("other"), [OLD_DOWN, OTHER], "old"),
     "owner ready": (volume("new"), [OLD_UP, REJOINED], "old"),
-    "owner not heard yet": (
+    "owner state unknown": (
         volume("new"), [node("old", "h2", 10, NODE_STATE_UNKNOWN), REJOINED], "old",
     ),
     "two holders": (volume("new", "other"), [REJOINED, OTHER], "old"),

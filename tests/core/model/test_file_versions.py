@@ -1,4 +1,4 @@
-"""What a version of a config or secret is, who follows it, and when it is over."""
+"""Config and secret versions: numbering, reference resolution and garbage collection."""
 
 from __future__ import annotations
 
@@ -52,16 +52,18 @@ def names(*rows: Config) -> Names:
     ],
     ids=["first", "second", "a name with a dot", "and its third", "a stack's", "and its second"],
 )
-def test_a_row_is_a_version_of_a_family(row: Config, family: str, number: int) -> None:
+def test_family_and_version_number_come_from_the_stored_name(
+    row: Config, family: str, number: int
+) -> None:
     assert (family_of(row), number_of(row)) == (family, number)
 
 
-def test_the_next_number_passes_over_names_that_are_taken() -> None:
+def test_the_next_number_skips_names_that_are_taken() -> None:
     assert next_number("motd", version(4), {"motd.5"}.__contains__) == 6
     assert next_number("motd", None, {"motd"}.__contains__) == 1
 
 
-def test_content_is_data_keys_labels_and_being_a_template() -> None:
+def test_content_comparison_covers_data_keys_labels_and_the_template_flag() -> None:
     one = ConfigSpec(name="a", entries={"k": b"1"})
     assert same_content(one, ConfigSpec(name="a.2", entries={"k": b"1"}))
     for other in (
@@ -96,44 +98,52 @@ ROWS = (version(1, a=b"1"), version(2, b=b"2"), version(3, "page"))
         "pinned",
         "pinned to another than before",
         "written back",
-        "what it meant is gone",
+        "previous target is gone",
         "the only one left",
-        "live: it means none of them",
+        "live reference has no id",
     ],
 )
-def test_a_reference_means_one_version(reference: FileReference, found: str) -> None:
+def test_a_reference_resolves_to_one_version(reference: FileReference, found: str) -> None:
     resolved = resolve_references(service(reference), names(*ROWS))
     assert resolved.task.containers[0].configs[0].id == found
 
 
 @pytest.mark.parametrize(
-    ("reference", "error", "said"),
+    ("reference", "error", "message"),
     [
-        (FileReference(name="moth"), NotFound, r"configs\[0\].name: no config is named 'moth'"),
+        (FileReference(name="moth"), NotFound, r"configs\[0\].name: config 'moth' not found"),
         (FileReference(name="motd", version=7), NotFound, "config 'motd' has no version 7"),
         (
             FileReference(name="motd", key="a"),
             InvalidInput,
-            r"configs\[0\].key: config 'motd' has no key 'a'; its keys: b",
+            r"configs\[0\].key: config 'motd' has no key 'a'; available keys: b",
         ),
-        (FileReference(name="page", key="a"), InvalidInput, "its keys: none: it is one file"),
+        (
+            FileReference(name="page", key="a"),
+            InvalidInput,
+            "available keys: none \\(it is a single file\\)",
+        ),
         (
             FileReference(name="motd", key="a", on_change=FILE_CHANGE_LIVE),
             InvalidInput,
-            "its keys: b",
+            "available keys: b",
         ),
-        (FileReference(name="moth", on_change=FILE_CHANGE_LIVE), NotFound, "no config is named"),
+        (
+            FileReference(name="moth", on_change=FILE_CHANGE_LIVE),
+            NotFound,
+            "config 'moth' not found",
+        ),
     ],
     ids=["no such name", "version", "key", "key of a file", "live key", "live name"],
 )
-def test_what_is_not_there_is_refused_by_the_place_it_is_named_at(
-    reference: FileReference, error: type[SwarmPyError], said: str
+def test_an_unresolvable_reference_is_rejected_with_its_field_path(
+    reference: FileReference, error: type[SwarmPyError], message: str
 ) -> None:
-    with pytest.raises(error, match=said):
+    with pytest.raises(error, match=message):
         resolve_references(service(reference), names(*ROWS))
 
 
-def test_what_is_optional_may_be_missing() -> None:
+def test_an_optional_reference_may_be_missing() -> None:
     spec = service()
     source = spec.task.containers[0].environment_from.add(optional=True)
     source.config.name = "nowhere"
@@ -163,7 +173,9 @@ def test_environment_is_resolved_as_files_are() -> None:
     ],
     ids=["newest", "pinned", "live", "one version by its stored name", "another"],
 )
-def test_who_follows_the_newest_moves_to_it(reference: FileReference, moves: bool) -> None:
+def test_only_references_that_follow_the_newest_version_are_updated(
+    reference: FileReference, moves: bool
+) -> None:
     spec = service(reference)
     assert followed(spec, "config", {"motd1"}, version(2)) is moves
     assert (spec.task.containers[0].configs[0].id == "motd2") is moves
@@ -181,9 +193,7 @@ FAMILIES = st.lists(st.integers(1, 9), unique=True, max_size=6).map(
 
 
 @given(FAMILIES, st.sets(st.sampled_from([f"motd{n}" for n in range(1, 10)])))
-def test_only_old_versions_that_nothing_refers_to_are_over(
-    rows: list[Config], used: set[str]
-) -> None:
+def test_only_unused_old_versions_are_collected(rows: list[Config], used: set[str]) -> None:
     over = outdated(rows, used)
     gone = {row.id for row in over}
     assert gone.isdisjoint(used)

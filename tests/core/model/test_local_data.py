@@ -1,4 +1,4 @@
-"""Whoever drains a node hears which data its tasks would miss elsewhere, and of nothing else."""
+"""The drain warning lists exactly the volumes that would be empty on another node."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def undeclared() -> Task:
 
 
 @pytest.mark.parametrize(
-    ("spec", "task", "told"),
+    ("spec", "task", "expected"),
     [
         (OWN, user(), {"data": "web"}),
         (VolumeSpec(name="other"), undeclared(), {"data": "web"}),
@@ -41,8 +41,10 @@ def undeclared() -> Task:
         (OWN, user(slot=0), {}),
         (OWN, user(desired_state=TASK_STATE_SHUTDOWN), {}),
     ],
-    ids=["declared", "undeclared", "nfs", "another driver", "pinned", "a slot's", "used by nobody",
+    ids=["declared", "undeclared", "nfs", "another driver", "pinned", "slot", "unused",
          "global", "stopping"],
 )  # fmt: skip
-def test_data_that_tasks_would_miss(spec: VolumeSpec, task: Task, told: dict[str, str]) -> None:
-    assert begin_anew([Volume(id="v1", spec=spec, node_ids=["n1"])], [task]) == told
+def test_volumes_that_would_be_empty_elsewhere(
+    spec: VolumeSpec, task: Task, expected: dict[str, str]
+) -> None:
+    assert begin_anew([Volume(id="v1", spec=spec, node_ids=["n1"])], [task]) == expected

@@ -1,4 +1,4 @@
-"""What a task's two states say."""
+"""Predicates on a task's observed and desired state."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.model import task as task_life
+from swarmpy.core.model import task as task_model
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -27,21 +27,21 @@ STATES = st.sampled_from(list(TaskState.values()))
 
 
 @given(now=STATES, following=STATES)
-def test_an_observed_state_never_goes_back_and_an_end_is_the_end(
+def test_observed_states_only_advance_and_terminal_states_are_final(
     now: TaskState.ValueType, following: TaskState.ValueType
 ) -> None:
-    if task_life.may_become(now, following):
+    if task_model.may_become(now, following):
         assert following >= now
         assert following != TASK_STATE_REMOVE
         assert now <= TASK_STATE_RUNNING or following == now
 
 
 @given(states=st.lists(STATES, max_size=20))
-def test_every_life_ends_once(states: list[TaskState.ValueType]) -> None:
+def test_a_task_reaches_at_most_one_terminal_state(states: list[TaskState.ValueType]) -> None:
     life = TASK_STATE_NEW
     ends = set()
     for state in states:
-        if task_life.may_become(life, state):
+        if task_model.may_become(life, state):
             life = state
         if life > TASK_STATE_RUNNING:
             ends.add(life)
@@ -49,7 +49,7 @@ def test_every_life_ends_once(states: list[TaskState.ValueType]) -> None:
 
 
 PREDICATES = [
-    # observed, desired: ended, keeps slot, wants to run, counts, being stopped
+    # observed, desired: terminated, occupies slot, should run, serving, being stopped
     (TASK_STATE_NEW, TASK_STATE_RUNNING, False, True, True, False, False),
     (TASK_STATE_RUNNING, TASK_STATE_RUNNING, False, True, True, True, False),
     (TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, False, False, False, False, True),
@@ -63,7 +63,7 @@ PREDICATES = [
 @pytest.mark.parametrize(
     ("observed", "desired", "ended", "keeps", "wants", "counts", "stops"), PREDICATES
 )
-def test_what_a_task_is_by_its_states(
+def test_predicates_follow_from_the_two_states(
     observed: TaskState.ValueType,
     desired: TaskState.ValueType,
     ended: bool,
@@ -73,12 +73,12 @@ def test_what_a_task_is_by_its_states(
     stops: bool,
 ) -> None:
     row = task(state=observed, desired=desired)
-    assert task_life.is_ended(row) is ended
-    assert task_life.is_live(row) is not ended
-    assert task_life.keeps_slot(row) is keeps
-    assert task_life.wants_to_run(row) is wants
-    assert task_life.counts_for_service(row) is counts
-    assert task_life.is_being_stopped(row) is stops
+    assert task_model.is_ended(row) is ended
+    assert task_model.is_live(row) is not ended
+    assert task_model.keeps_slot(row) is keeps
+    assert task_model.wants_to_run(row) is wants
+    assert task_model.counts_for_service(row) is counts
+    assert task_model.is_being_stopped(row) is stops
 
 
 @pytest.mark.parametrize(
@@ -91,12 +91,12 @@ def test_what_a_task_is_by_its_states(
         (TASK_STATE_ORPHANED, False, False),
     ],
 )
-def test_only_what_ended_by_itself_failed_or_completed(
+def test_only_a_task_that_exited_on_its_own_failed_or_completed(
     state: TaskState.ValueType, failed: bool, completed: bool
 ) -> None:
     row = task(state=state)
-    assert task_life.has_failed(row) is failed
-    assert task_life.has_completed(row) is completed
+    assert task_model.has_failed(row) is failed
+    assert task_model.has_completed(row) is completed
 
 
 @pytest.mark.parametrize(
@@ -104,23 +104,23 @@ def test_only_what_ended_by_itself_failed_or_completed(
     [(TASK_STATE_PENDING, False), (TASK_STATE_ASSIGNED, True), (TASK_STATE_READY, True)],
 )
 def test_a_task_has_a_node_from_assigned_on(state: TaskState.ValueType, has_node: bool) -> None:
-    assert task_life.has_node(task(state=state)) is has_node
+    assert task_model.has_node(task(state=state)) is has_node
 
 
 @pytest.mark.parametrize(
-    ("said_ms", "believed_ms"),
+    ("reported_ms", "expected_ms"),
     [(1500, 1500), (10, 1000), (99_999, 2000)],
     ids=["right clock", "slow clock", "fast clock"],
 )
-def test_an_agents_wrong_clock_does_not_count(said_ms: int, believed_ms: int) -> None:
+def test_a_time_from_a_wrong_agent_clock_is_clamped(reported_ms: int, expected_ms: int) -> None:
     row = task(state=TASK_STATE_RUNNING)
-    row.created_at_ms, row.updated_at_ms, row.status.since_ms = 1000, 2000, said_ms
-    assert task_life.since_ms(row) == believed_ms
+    row.created_at_ms, row.updated_at_ms, row.status.since_ms = 1000, 2000, reported_ms
+    assert task_model.since_ms(row) == expected_ms
 
 
-def test_a_task_that_never_ran_ran_for_no_time() -> None:
+def test_a_task_that_never_ran_has_no_run_time() -> None:
     row = task(state=TASK_STATE_REJECTED)
     row.status.since_ms = 5000
-    assert task_life.ran_ms(row) == 0
+    assert task_model.ran_ms(row) == 0
     row.status.started_at_ms = 2000
-    assert task_life.ran_ms(row) == 3000
+    assert task_model.ran_ms(row) == 3000

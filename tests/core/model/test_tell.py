@@ -1,4 +1,4 @@
-"""Whoever asks for what happened to something finds it by what they call it."""
+"""Filtering events by object id or name."""
 
 from __future__ import annotations
 

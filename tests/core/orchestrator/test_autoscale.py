@@ -1,4 +1,4 @@
-"""A service has as many replicas as its use asks for, and changes them reluctantly."""
+"""Autoscaling: recommendations from usage, stabilization windows, rate limits and bounds."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MINUTE_MS = 60_000
 
 
 def web(replicas: int, **config: float) -> Service:
-    """Return a service whose tasks reserve a core and 100 bytes, 2 to 20 of them."""
+    """Return a service with 2 to 20 replicas that each reserve one core and 100 bytes."""
     spec = service_spec("web", replicas=replicas, task=task_spec(cpus=1.0, memory_bytes=100))
     bounds = {"min_replicas": 2, "max_replicas": 20, **config}
     spec.autoscale.CopyFrom(AutoscaleConfig(**bounds))  # type: ignore[arg-type]
@@ -40,7 +40,7 @@ def using(tasks: Sequence[Task], cores: float, memory_bytes: int = 0) -> dict[st
 
 
 @pytest.mark.parametrize(
-    ("replicas", "cores", "wished"),
+    ("replicas", "cores", "recommended"),
     [
         (4, 0.5, 4),
         (4, 1.0, 8),
@@ -51,37 +51,41 @@ def using(tasks: Sequence[Task], cores: float, memory_bytes: int = 0) -> dict[st
         (4, 0.0, 0),
         (3, 0.6, 4),
     ],
-    ids=["aim", "double", "more", "little more", "little less", "half", "idle", "rounded up"],
+    ids=["on target", "double", "more", "little more", "little less", "half", "idle", "rounded up"],
 )
-def test_the_wish_follows_average_use(replicas: int, cores: float, wished: int) -> None:
+def test_the_recommendation_follows_average_usage(
+    replicas: int, cores: float, recommended: int
+) -> None:
     row = web(replicas, cpu_ratio=0.5)
     tasks = running(row, replicas)
-    assert wish(row, tasks, using(tasks, cores), NOW_MS).replicas == wished
+    assert wish(row, tasks, using(tasks, cores), NOW_MS).replicas == recommended
 
 
-def test_of_two_aims_the_higher_wish_counts() -> None:
+def test_the_highest_recommendation_of_two_targets_wins() -> None:
     row = web(4, cpu_ratio=0.5, memory_ratio=0.5)
     tasks = running(row, 4)
     newest = wish(row, tasks, using(tasks, 0.25, memory_bytes=100), NOW_MS)
     assert newest.replicas == 8
-    assert newest.why == "its tasks use 100% of their memory, the aim is 50%"
+    assert newest.why == "memory utilization is 100%, target is 50%"
 
 
-@pytest.mark.parametrize(("cores", "wished"), [(1.0, 4), (2.0, 8), (0.1, 3), (0.0, 2)], ids=str)
-def test_tasks_of_unknown_use_make_no_wish_bolder(cores: float, wished: int) -> None:
+@pytest.mark.parametrize(
+    ("cores", "recommended"), [(1.0, 4), (2.0, 8), (0.1, 3), (0.0, 2)], ids=str
+)
+def test_tasks_without_metrics_only_dampen_a_change(cores: float, recommended: int) -> None:
     row = web(4, cpu_ratio=0.5)
     tasks = running(row, 2, starting=2)
-    assert wish(row, tasks, using(tasks[:2], cores), NOW_MS).replicas == wished
+    assert wish(row, tasks, using(tasks[:2], cores), NOW_MS).replicas == recommended
 
 
-def test_when_nothing_is_known_nothing_is_wished_for() -> None:
+def test_without_metrics_the_replica_count_stays() -> None:
     row = web(4, cpu_ratio=0.5)
     assert wish(row, running(row, 4), {}, NOW_MS) == Wish(NOW_MS, 4)
 
 
-def size(row: Service, *wishes: tuple[int, int]) -> int | None:
-    """Return the size that is decided on after wishes, given as (seconds ago, replicas)."""
-    every = [Wish(NOW_MS - ago_s * 1000, replicas) for ago_s, replicas in wishes]
+def size(row: Service, *recommendations: tuple[int, int]) -> int | None:
+    """Return the new replica count after recommendations given as (seconds ago, replicas)."""
+    every = [Wish(NOW_MS - ago_s * 1000, replicas) for ago_s, replicas in recommendations]
     for action in decide(row, every, NOW_MS).actions:
         if isinstance(action, SetReplicas):
             return action.replicas
@@ -89,7 +93,7 @@ def size(row: Service, *wishes: tuple[int, int]) -> int | None:
 
 
 @pytest.mark.parametrize(
-    ("config", "wishes", "decided"),
+    ("config", "recommendations", "decided"),
     [
         ({}, [(0, 8)], 8),
         ({}, [(0, 4)], None),
@@ -104,29 +108,29 @@ def size(row: Service, *wishes: tuple[int, int]) -> int | None:
         ({"min_replicas": 6}, [], 6),
     ],
     ids=[
-        "up at once", "as it is", "a short calm", "a long calm", "no window down", "a short peak",
+        "up at once", "as it is", "a short dip", "a long dip", "no window down", "a short peak",
         "a long peak", "doubled at most", "max", "min", "bounds alone",
     ],
 )  # fmt: skip
-def test_a_size_changes_within_windows_pace_and_bounds(
-    config: dict[str, float], wishes: list[tuple[int, int]], decided: int | None
+def test_scaling_respects_windows_rate_limit_and_bounds(
+    config: dict[str, float], recommendations: list[tuple[int, int]], decided: int | None
 ) -> None:
-    assert size(web(4, cpu_ratio=0.5, **config), *wishes) == decided
+    assert size(web(4, cpu_ratio=0.5, **config), *recommendations) == decided
 
 
-def test_few_replicas_may_become_four_more_at_once() -> None:
+def test_a_small_service_may_grow_by_four_in_one_step() -> None:
     assert size(web(2, cpu_ratio=0.5), (0, 100)) == 6
 
 
 @given(
     present=st.integers(0, 50),
-    wishes=st.lists(st.tuples(st.integers(0, 400), st.integers(0, 200)), max_size=9),
+    recommendations=st.lists(st.tuples(st.integers(0, 400), st.integers(0, 200)), max_size=9),
 )
-def test_a_decided_size_is_within_bounds_and_is_decided_once(
-    present: int, wishes: list[tuple[int, int]]
+def test_a_scaling_action_is_within_bounds_and_changes_the_count(
+    present: int, recommendations: list[tuple[int, int]]
 ) -> None:
     row = web(present, cpu_ratio=0.5)
-    decided = size(row, *sorted(wishes, reverse=True))
+    decided = size(row, *sorted(recommendations, reverse=True))
     if decided is None:
         assert 2 <= present <= 20
         return
@@ -143,7 +147,7 @@ def test_a_stateful_service_is_scaled_as_a_replicated_one() -> None:
     assert size(row, (0, newest.replicas)) == 8
 
 
-def test_what_is_no_replicated_service_is_not_scaled() -> None:
+def test_only_services_with_an_autoscaler_that_are_not_being_removed_are_scaled() -> None:
     row = web(3, cpu_ratio=0.5)
     assert is_autoscaled(row)
     row.removing = True
@@ -151,6 +155,6 @@ def test_what_is_no_replicated_service_is_not_scaled() -> None:
     assert not is_autoscaled(service("s2", service_spec("plain")))
 
 
-def test_wishes_are_remembered_for_the_longer_window() -> None:
+def test_recommendations_are_retained_for_the_longer_window() -> None:
     assert window_ms(AutoscaleConfig()) == 5 * MINUTE_MS
     assert window_ms(AutoscaleConfig(scale_up_window_s=600)) == 10 * MINUTE_MS

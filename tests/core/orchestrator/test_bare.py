@@ -1,4 +1,4 @@
-"""A bare service has one task for each of its versions, and nothing takes its place."""
+"""A bare service has one task per version, which is never replaced."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ from tests.core.toy_world import ToyWorld
 BLOWS = st.lists(st.sampled_from(["kill", "drain", "crash", "revive", "update"]), max_size=8)
 
 
-@given(blows=BLOWS)
+@given(disruptions=BLOWS)
 @settings(max_examples=60, deadline=None)
-def test_whatever_happens_each_version_has_one_task_and_no_two_run(blows: list[str]) -> None:
+def test_each_version_has_one_task_and_at_most_one_runs_under_random_disruptions(
+    disruptions: list[str],
+) -> None:
     def one_runs(world: ToyWorld) -> None:
         assert len(world.running()) <= 1
 
@@ -25,9 +27,9 @@ def test_whatever_happens_each_version_has_one_task_and_no_two_run(blows: list[s
     spec.bare.CopyFrom(BareMode())
     world.deploy(spec)
     world.settle(10_000)
-    for blow in blows:
+    for disruption in disruptions:
         lives = [task for task in world.tasks() if is_live(task)]
-        match blow:
+        match disruption:
             case "kill" if world.running():
                 world.kill(world.running()[0])
             case "drain" if lives:
@@ -43,6 +45,6 @@ def test_whatever_happens_each_version_has_one_task_and_no_two_run(blows: list[s
                 spec.task.containers[0].image = f"pod:{versions}"
                 world.deploy(spec)
             case _:
-                pass  # there is nothing left to strike
+                pass  # there is no task to disrupt
         world.settle(10_000)
         assert len(world.tasks()) <= versions

@@ -1,4 +1,4 @@
-"""A cron job starts one run at each time of its schedule, and keeps no more runs than it should."""
+"""A cron job starts one run per scheduled time and limits its history."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.core.toy_world import ToyWorld, exits
 
 MINUTE_MS = 60_000
 EVERY_MS = 5 * MINUTE_MS
-"""The schedule of `cron_job_spec`. A toy world begins 16:40 past midnight, so 20 is first."""
+"""The interval of `cron_job_spec`. The toy clock starts at 00:16:40, so minute 20 is first."""
 
 
 def cron_world(spec: CronJobSpec, *, ends: int | None = 10_000, code: int = 0) -> ToyWorld:
-    """Return a world with this cron job as c1, whose runs end so many ms after they began."""
+    """Return a cluster with this cron job as c1, whose runs exit after `ends` ms."""
     fates = {} if ends is None else {"job:1": exits(ends, code)}
     world = ToyWorld(fates=fates)
     with world.change() as tx:
@@ -39,7 +39,7 @@ def runs(world: ToyWorld) -> list[Service]:
 
 
 def minutes(world: ToyWorld) -> list[int]:
-    """Return the minutes past midnight that runs are there for."""
+    """Return the scheduled times of the existing runs, in minutes past midnight."""
     return [run.scheduled_at_ms // MINUTE_MS for run in runs(world)]
 
 
@@ -60,7 +60,7 @@ def test_each_time_has_its_run_and_only_the_newest_are_kept() -> None:
     assert world.told().count("RunStarted") == 6
 
 
-def test_one_failed_run_is_kept_unless_told() -> None:
+def test_one_failed_run_is_kept_by_default() -> None:
     spec = cron_job_spec()
     spec.job.job.backoff_limit = 0
     world = cron_world(spec, code=1)
@@ -86,16 +86,16 @@ CONCURRENCY = [
 ]
 
 
-@pytest.mark.parametrize(("value", "there"), CONCURRENCY, ids=["allow", "forbid", "replace"])
-def test_the_policy_decides_what_happens_to_a_run_that_is_still_there(
-    value: ConcurrencyPolicy.ValueType, there: list[int]
+@pytest.mark.parametrize(("value", "expected"), CONCURRENCY, ids=["allow", "forbid", "replace"])
+def test_the_concurrency_policy_decides_about_overlapping_runs(
+    value: ConcurrencyPolicy.ValueType, expected: list[int]
 ) -> None:
     world = cron_world(policy(value), ends=None)
     world.settle(14 * MINUTE_MS)
-    assert minutes(world) == there
+    assert minutes(world) == expected
 
 
-def test_a_forbidden_run_starts_when_the_one_before_is_over_and_only_the_newest_does() -> None:
+def test_forbid_starts_only_the_newest_missed_run_after_the_active_one_finishes() -> None:
     world = cron_world(policy(CONCURRENCY_POLICY_FORBID), ends=12 * MINUTE_MS)
     world.settle(16 * MINUTE_MS)
     assert minutes(world) == [20, 30]
@@ -103,7 +103,7 @@ def test_a_forbidden_run_starts_when_the_one_before_is_over_and_only_the_newest_
     assert waited.created_at_ms >= 32 * MINUTE_MS
 
 
-def test_a_run_that_is_too_late_is_left_out() -> None:
+def test_a_run_that_misses_its_starting_deadline_is_skipped() -> None:
     spec = policy(CONCURRENCY_POLICY_FORBID)
     spec.starting_deadline_s = 60
     world = cron_world(spec, ends=12 * MINUTE_MS)
@@ -129,7 +129,7 @@ def test_a_suspended_cron_job_starts_nothing() -> None:
     assert not runs(world)
 
 
-def test_a_removed_cron_job_goes_after_its_runs() -> None:
+def test_a_removed_cron_job_is_deleted_after_its_runs() -> None:
     world = cron_world(cron_job_spec(), ends=None)
     world.settle(9 * MINUTE_MS)
     assert len(runs(world)) == 2
@@ -143,11 +143,11 @@ def test_a_removed_cron_job_goes_after_its_runs() -> None:
 
 @given(
     value=st.sampled_from([row[0] for row in CONCURRENCY]),
-    looks=st.lists(st.integers(1, 4 * EVERY_MS), max_size=20),
+    intervals_ms=st.lists(st.integers(1, 4 * EVERY_MS), max_size=20),
 )
 @settings(max_examples=50, deadline=None)
-def test_no_time_has_two_runs_however_often_somebody_looks(
-    value: ConcurrencyPolicy.ValueType, looks: list[int]
+def test_no_scheduled_time_gets_two_runs_however_often_it_is_reconciled(
+    value: ConcurrencyPolicy.ValueType, intervals_ms: list[int]
 ) -> None:
     world = cron_world(policy(value), ends=7 * MINUTE_MS)
     seen: dict[str, str] = {}
@@ -159,12 +159,12 @@ def test_no_time_has_two_runs_however_often_somebody_looks(
             assert len(active(runs(world))) <= 1
 
     world.watch = check
-    for look_ms in looks:
-        world.clock.now_ms += look_ms
+    for interval_ms in intervals_ms:
+        world.clock.now_ms += interval_ms
         world.settle(1000)
 
 
-def test_what_was_decided_again_without_its_outcome_known_makes_the_same_run() -> None:
+def test_reconciling_is_idempotent() -> None:
     row = CronJob(id="c1", spec=cron_job_spec(), considered_until_ms=0)
     first = reconcile(row, [], 6 * MINUTE_MS)
     assert first == reconcile(row, [], 6 * MINUTE_MS)

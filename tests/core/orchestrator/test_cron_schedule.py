@@ -1,4 +1,4 @@
-"""A schedule comes when crontab(5) says, also on the days on which clocks change."""
+"""Schedules fire as crontab(5) specifies, including across DST changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HOUR_MS = 3600 * 1000
 
 
 def at(text: str) -> int:
-    """Return a moment in UTC, in ms."""
+    """Parse a UTC time to milliseconds since the epoch."""
     return int(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp()) * 1000
 
 
@@ -49,7 +49,7 @@ TABLE = [
 
 
 @pytest.mark.parametrize(("schedule", "zone", "start", "expected"), TABLE)
-def test_the_times_that_follow(schedule: str, zone: str, start: str, expected: list[str]) -> None:
+def test_next_scheduled_times(schedule: str, zone: str, start: str, expected: list[str]) -> None:
     assert times(schedule, zone, start, len(expected)) == expected
 
 
@@ -59,7 +59,7 @@ def test_the_times_that_follow(schedule: str, zone: str, start: str, expected: l
     start_ms=st.integers(at("2026-01-01T00:00"), at("2026-12-31T00:00")),
     span_ms=st.integers(0, 40 * 24 * HOUR_MS),
 )
-def test_the_newest_time_of_a_span_is_the_last_that_follows_its_start(
+def test_newest_returns_the_last_time_in_the_interval(
     schedule: str, zone: str, start_ms: int, span_ms: int
 ) -> None:
     read = parse(schedule, zone)
@@ -76,23 +76,23 @@ def test_the_newest_time_of_a_span_is_the_last_that_follows_its_start(
 
 
 @pytest.mark.parametrize(
-    ("schedule", "zone", "said"),
+    ("schedule", "zone", "message"),
     [
         ("", "", "expected five fields"),
         ("* * * *", "", "expected five fields"),
         ("0 * * * * *", "", "expected five fields"),
         ("@every 5m", "", "expected five fields"),
-        ("61 * * * *", "", "whose minute cannot be read"),
-        ("* * * * funday", "", "whose day-of-week cannot be read"),
-        ("*/0 * * * *", "", "whose minute cannot be read"),
-        ("0 0 30 2 *", "", "which never comes"),
-        ("0 0 1 13 *", "", "whose month cannot be read"),
-        ("@daily", "Europe/Atlantis", "no time zone is called 'Europe/Atlantis'"),
-        ("@daily", "../etc/passwd", "no time zone is called"),
+        ("61 * * * *", "", "whose minute is invalid"),
+        ("* * * * funday", "", "whose day-of-week is invalid"),
+        ("*/0 * * * *", "", "whose minute is invalid"),
+        ("0 0 30 2 *", "", "which never fires"),
+        ("0 0 1 13 *", "", "whose month is invalid"),
+        ("@daily", "Europe/Atlantis", "unknown time zone 'Europe/Atlantis'"),
+        ("@daily", "../etc/passwd", "unknown time zone"),
     ],
 )
-def test_what_is_no_schedule_is_refused_with_its_reason(
-    schedule: str, zone: str, said: str
+def test_an_invalid_schedule_is_rejected_with_its_reason(
+    schedule: str, zone: str, message: str
 ) -> None:
-    with pytest.raises(InvalidInput, match=said):
+    with pytest.raises(InvalidInput, match=message):
         parse(schedule, zone)

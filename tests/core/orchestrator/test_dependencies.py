@@ -58,12 +58,12 @@ CASES = [
     ("starting", db(), [(TASK_STATE_STARTING, WANTED)], {STARTED}),
     ("stopping", db(), [(RUNNING, TASK_STATE_SHUTDOWN)], set()),
     ("one of two", db(), [(TASK_STATE_FAILED, WANTED), (RUNNING, WANTED)], {STARTED, HEALTHY}),
-    ("ended well", db(), [ENDED_WELL], {STARTED, COMPLETED}),
-    ("ended badly", db(), [(TASK_STATE_FAILED, TASK_STATE_COMPLETE)], set()),
+    ("completed", db(), [ENDED_WELL], {STARTED, COMPLETED}),
+    ("failed", db(), [(TASK_STATE_FAILED, TASK_STATE_COMPLETE)], set()),
     ("one of two ended", db(replicas=2), [ENDED_WELL], {STARTED}),
     ("no task", db(), [], set()),
-    ("none asked for", db(replicas=0), [], EVERY),
-    ("leaving", db(removing=True), [(RUNNING, WANTED)], set()),
+    ("zero replicas", db(replicas=0), [], EVERY),
+    ("being removed", db(removing=True), [(RUNNING, WANTED)], set()),
     ("unknown", None, [], set()),
     ("job runs", job(JOB_STATE_RUNNING), [(RUNNING, WANTED)], set()),
     ("job completed", job(JOB_STATE_COMPLETE), [], EVERY),
@@ -76,7 +76,7 @@ CASES = [
 @pytest.mark.parametrize(
     ("other", "states", "holding"), [case[1:] for case in CASES], ids=[case[0] for case in CASES]
 )
-def test_a_dependency_is_met_when_it_is_up(
+def test_which_conditions_a_dependency_meets(
     other: Service | None,
     states: list[tuple[TaskState.ValueType, TaskState.ValueType]],
     holding: set[DependencyCondition.ValueType],

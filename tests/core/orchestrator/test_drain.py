@@ -1,4 +1,4 @@
-"""Whatever a service's updates may do: a drain takes no more from it, and it ends."""
+"""For any update config, a drain stays within the update's budget and finishes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def most_missing(config: UpdateConfig, size: int) -> int:
     drained=st.sets(st.sampled_from(["n1", "n2", "n3"]), min_size=1, max_size=2),
 )
 @settings(max_examples=60, deadline=None)
-def test_a_drain_keeps_to_the_budget_of_updates_and_ends(
+def test_a_drain_respects_the_update_budget_and_finishes(
     replicas: int, update: UpdateConfig, drained: set[str]
 ) -> None:
     world, spec = ToyWorld(), service_spec("web", replicas=replicas)

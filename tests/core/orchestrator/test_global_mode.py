@@ -1,4 +1,4 @@
-"""Tasks of global services belong to their nodes: they stay while these are down."""
+"""Global tasks are tied to their nodes, and are kept while those are down."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def as_it_was(_: Node) -> None:
     ],
     ids=["runs", "paused", "drained", "tainted", "removed", "not placed", "not up", "ended"],
 )
-def test_what_becomes_of_a_task_whose_node_is_down(
+def test_desired_state_of_a_task_on_a_down_node(
     state: TaskState.ValueType,
     changed: Callable[[Node], None] | None,
     wanted: TaskState.ValueType | None,
@@ -109,7 +109,7 @@ def deployed(**update: object) -> tuple[ToyWorld, ServiceSpec]:
     return world, spec
 
 
-def test_a_task_is_the_same_before_and_after_its_node_was_down_however_long() -> None:
+def test_a_task_survives_a_node_outage_of_any_length() -> None:
     world, _ = deployed()
     (before,) = on(world, "n1")
     world.crash("n1")
@@ -156,7 +156,7 @@ def test_the_old_task_of_a_node_that_was_drained_while_down_stops_before_the_new
 @pytest.mark.parametrize(
     "down_after_ms", [None, 0, 100, 250, 700, 1300, 2600], ids=lambda after: f"after {after}"
 )
-def test_an_update_passes_over_a_node_that_is_down_and_updates_it_when_it_is_back(
+def test_an_update_skips_a_down_node_and_updates_it_when_it_returns(
     order: UpdateOrder.ValueType, down_after_ms: int | None
 ) -> None:
     world, spec = deployed(order=order, parallelism=1)
@@ -185,7 +185,7 @@ def test_an_update_passes_over_a_node_that_is_down_and_updates_it_when_it_is_bac
 
 
 def say_of_readiness(world: ToyWorld, *, ready: bool, nodes: tuple[str, ...]) -> None:
-    """Let the tasks that run there report that they are ready now, or no more."""
+    """Report the readiness of the running tasks on these nodes."""
     for task in world.running():
         if task.node_id in nodes:
             with world.change() as tx, tx.tasks.edit(task.id) as row:
@@ -193,7 +193,7 @@ def say_of_readiness(world: ToyWorld, *, ready: bool, nodes: tuple[str, ...]) ->
                 row.status.readiness_since_ms = world.clock.now_ms
 
 
-def test_time_that_a_node_was_down_does_not_count_against_a_task_that_gets_ready() -> None:
+def test_node_downtime_does_not_count_against_the_progress_deadline() -> None:
     world, spec = deployed(parallelism=3)
     spec.task.containers[0].image = "agent:2"
     world.deploy(spec)

@@ -1,4 +1,4 @@
-"""A task made to wait starts once those before it in its slot have ended."""
+"""A stop-first replacement starts once its predecessors in the slot have terminated."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ def pair(
         "old one ended",
         "old one is on a node that is down",
         "old one is on a node that is gone",
-        "a restart delay is no handover",
+        "a restart delay is not a stop-first wait",
         "the limit has passed already",
         "it starts already",
-        "old one is forgotten",
+        "old one is deleted",
     ],
 )
-def test_the_new_task_starts_when_the_old_one_will_not_run_any_more(
+def test_the_new_task_starts_once_the_old_one_is_stopped_or_unreachable(
     rows: list[Task], started: bool
 ) -> None:
     assert list(starts(rows, NODES, NOW_MS)) == ([(StartAt("new", NOW_MS),)] if started else [])

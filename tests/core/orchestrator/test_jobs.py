@@ -1,4 +1,4 @@
-"""Jobs run to their end, and a job that fails has an end too."""
+"""Jobs run to completion, and failing jobs stop retrying."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def state_of(world: ToyWorld) -> JobState.ValueType:
 
 
 class Busiest:
-    """Remembers the most tasks that were live at any time."""
+    """Records the peak number of live tasks."""
 
     def __init__(self) -> None:
         self.live = 0
@@ -59,7 +59,7 @@ class Busiest:
 
 @given(completions=st.integers(0, 9), parallelism=st.integers(0, 4))
 @settings(max_examples=25, deadline=None)
-def test_each_completion_happens_once_and_never_too_many_at_a_time(
+def test_each_completion_happens_once_within_the_parallelism_limit(
     completions: int, parallelism: int
 ) -> None:
     world = ToyWorld(fates={"job:1": exits(1000, code=0)})
@@ -73,7 +73,7 @@ def test_each_completion_happens_once_and_never_too_many_at_a_time(
     assert not world.decide()
 
 
-def test_each_task_knows_which_completion_it_is_also_when_it_is_tried_again() -> None:
+def test_retries_keep_the_completion_index() -> None:
     world = ToyWorld(fates={"job:1": exits(10)})
     world.deploy(job(3, 1))
     world.settle(5000)
@@ -82,7 +82,7 @@ def test_each_task_knows_which_completion_it_is_also_when_it_is_tried_again() ->
         assert task.environment == {"JOB_COMPLETION_INDEX": str(task.slot - 1)}
 
 
-def test_a_job_that_is_scaled_up_does_what_is_missing() -> None:
+def test_scaling_up_runs_only_the_missing_completions() -> None:
     world = ToyWorld(fates={"job:1": exits(1000, code=0)})
     world.deploy(job(2))
     world.settle()
@@ -109,7 +109,7 @@ def test_a_job_is_running_until_its_last_completion() -> None:
     ],
     ids=["no second try", "two more tries"],
 )
-def test_a_failing_job_fails_for_good_and_starts_nothing_more(
+def test_a_failed_job_stays_failed_and_starts_nothing_more(
     restart: RestartPolicy, tasks_made: int
 ) -> None:
     world = ToyWorld(fates={"job:1": exits(10)})
@@ -129,7 +129,7 @@ def test_a_failing_job_fails_for_good_and_starts_nothing_more(
 @pytest.mark.parametrize(
     ("limits", "failures"),
     [(JobLimits(), DEFAULT_BACKOFF_LIMIT + 1), (JobLimits(backoff_limit=0), 1)],
-    ids=["six unless told", "none"],
+    ids=["six by default", "none"],
 )
 def test_a_run_fails_with_the_first_failure_beyond_its_limit(
     limits: JobLimits, failures: int
@@ -139,10 +139,10 @@ def test_a_run_fails_with_the_first_failure_beyond_its_limit(
     world.settle()
     assert sum(has_failed(task) for task in world.tasks()) == failures
     assert state_of(world) == JOB_STATE_FAILED
-    assert f"{failures} tasks of the job have failed" in world.service().job.message
+    assert f"backoff limit exceeded (failed tasks: {failures})" in world.service().job.message
 
 
-def test_its_tries_come_ever_more_slowly() -> None:
+def test_retries_back_off() -> None:
     world = ToyWorld(fates={"job:1": exits(10)})
     world.deploy(job(1, limits=JobLimits(backoff_limit=100)))
     world.settle(60_000)
@@ -150,19 +150,19 @@ def test_its_tries_come_ever_more_slowly() -> None:
     assert state_of(world) == JOB_STATE_RUNNING
 
 
-def test_a_run_that_lasts_too_long_fails_and_is_stopped() -> None:
+def test_a_run_that_exceeds_its_deadline_fails_and_is_stopped() -> None:
     world = ToyWorld()
     world.deploy(job(3, limits=JobLimits(active_deadline_s=30)))
     world.settle(29_000)
     assert state_of(world) == JOB_STATE_RUNNING
     world.settle(5_000)
     assert state_of(world) == JOB_STATE_FAILED
-    assert world.service().job.message == "the job has run for 30 s, the most it may"
+    assert world.service().job.message == "job exceeded its deadline of 30 s"
     assert not [task for task in world.tasks() if is_live(task)]
 
 
 @pytest.mark.parametrize("code", [0, 1], ids=["completed", "failed"])
-def test_a_run_that_is_over_is_forgotten_when_its_time_to_live_is(code: int) -> None:
+def test_a_finished_job_is_removed_after_its_ttl(code: int) -> None:
     world = ToyWorld(fates={"job:1": exits(10, code=code)})
     world.deploy(job(1, limits=JobLimits(backoff_limit=0, ttl_after_finish_s=60)))
     world.settle(50_000)
@@ -172,7 +172,7 @@ def test_a_run_that_is_over_is_forgotten_when_its_time_to_live_is(code: int) -> 
     assert not list(world.view.tasks)
 
 
-def test_a_failed_try_that_works_later_counts() -> None:
+def test_a_successful_retry_completes_the_job() -> None:
     world = ToyWorld(fates={"job:1": exits(10)})
     world.deploy(job(1))
     world.settle(5000)
@@ -191,7 +191,7 @@ def test_a_job_on_a_node_that_dies_is_run_elsewhere() -> None:
     assert sorted(done) == [1, 2, 3, 4, 5, 6]
 
 
-def test_a_new_version_is_a_new_run_and_the_old_run_goes() -> None:
+def test_a_new_version_starts_a_new_run_and_removes_the_old_one() -> None:
     world = ToyWorld(fates={"job:1": exits(10, code=0), "job:2": exits(10, code=0)})
     spec = job(2)
     world.deploy(spec)
@@ -203,7 +203,7 @@ def test_a_new_version_is_a_new_run_and_the_old_run_goes() -> None:
     assert state_of(world) == JOB_STATE_COMPLETE
 
 
-def test_fewer_completions_stop_what_is_too_many() -> None:
+def test_lowering_completions_stops_the_surplus_tasks() -> None:
     world = ToyWorld()
     spec = job(4)
     world.deploy(spec)

@@ -46,12 +46,12 @@ def test_a_window_that_is_cleared_is_closed() -> None:
     assert pick(reconcile(row, 2000), SetMaintenance) == [SetMaintenance("n1", False)]
 
 
-def test_what_begins_tells_of_data_that_stays() -> None:
+def test_opening_a_window_warns_about_local_data() -> None:
     row = node("n1")
     row.spec.maintenance.ends_at_ms = ENDS_MS
     data = Volume(node_ids=["n1"], spec=VolumeSpec(name="data", scope=VOLUME_SCOPE_PINNED))
-    told = [one.event.reason for one in pick(reconcile(row, 2000, [data]), Tell)]
-    assert told == ["MaintenanceBegan", "DataStays"]
+    reasons = [one.event.reason for one in pick(reconcile(row, 2000, [data]), Tell)]
+    assert reasons == ["MaintenanceBegan", "DataStays"]
     row.in_maintenance = True
     assert not pick(reconcile(row, 2000, [data]), Tell)
 
@@ -60,7 +60,7 @@ def test_what_begins_tells_of_data_that_stays() -> None:
     starts_ms=st.integers(0, 9), ends_ms=st.integers(0, 9), now_ms=st.integers(0, 9),
     was_open=st.booleans(),
 )  # fmt: skip
-def test_it_is_open_within_its_times_and_then_nothing_is_left_to_do(
+def test_the_window_is_open_exactly_between_its_times_and_converges(
     starts_ms: int, ends_ms: int, now_ms: int, was_open: bool
 ) -> None:
     row = node("n1")

@@ -1,4 +1,4 @@
-"""Tasks leave nodes: at once where they must, within their service's budget where they may."""
+"""Evictions: involuntary ones are immediate, and voluntary ones respect the disruption budget."""
 
 from __future__ import annotations
 
@@ -80,19 +80,19 @@ FOUR = [running(slot) for slot in (1, 2, 3, 4)]
         ({"disruption": DisruptionBudget(max_unavailable=Budget(count=0))}, 0),
     ],
     ids=[
-        "one at a time unless told",
+        "one at a time by default",
         "as many as an update",
         "all at once",
         "the update's budget",
-        "a share that may be away",
-        "a number that must stay",
-        "a share that must stay, rounded up",
+        "max_unavailable ratio",
+        "min_available count",
+        "min_available ratio, rounded up",
         "all must stay",
-        "none may be away",
+        "max_unavailable 0",
     ],
 )
 @pytest.mark.parametrize("away", [drained(), in_maintenance()], ids=["drained", "maintained"])
-def test_a_drained_node_gives_away_as_many_tasks_as_the_service_allows(
+def test_a_drain_evicts_as_many_tasks_as_the_budget_allows(
     away: Node, spec: dict[str, Any], count: int
 ) -> None:
     assert len(moved(decided(web(**spec), FOUR, away))) == count
@@ -107,7 +107,7 @@ SURGING = [
 
 
 @pytest.mark.parametrize("update", SURGING, ids=["none missing", "surge", "shares", "start-first"])
-def test_where_none_may_be_missing_others_start_first(update: UpdateConfig) -> None:
+def test_replacements_start_first_if_no_task_may_be_unavailable(update: UpdateConfig) -> None:
     owner = web(update=update)
     first = decided(owner, FOUR, drained())
     assert [made.task.slot for made in pick(first, CreateTask)] == [1, 2]
@@ -120,7 +120,7 @@ def test_where_none_may_be_missing_others_start_first(update: UpdateConfig) -> N
     then = decided(owner, [*FOUR, ready, starting], drained(), node("n2"))
     assert [stopped.task_id for stopped in pick(then, SetDesiredState)] == ["t1"]
     assert not pick(then, CreateTask)
-    assert then.look_again_ms == NOW_MS + 600_000, "then it is waited for no longer"
+    assert then.look_again_ms == NOW_MS + 600_000, "the progress deadline ends the wait"
 
 
 def test_a_task_with_a_volume_stops_before_the_next_starts() -> None:
@@ -130,26 +130,26 @@ def test_a_task_with_a_volume_stops_before_the_next_starts() -> None:
     assert moved(decided(web(2, update=SURGING[0]), tasks, drained())) == [1]
 
 
-def test_what_is_away_already_uses_the_budget_up() -> None:
+def test_unavailable_slots_use_up_the_budget() -> None:
     tasks = [running(1), running(2), running(3, "n2", state=TASK_STATE_STARTING), running(4, "n2")]
     owner = web(disruption=DisruptionBudget(max_unavailable=Budget(count=2)))
     assert moved(decided(owner, tasks, drained(), node("n2"))) == [1]
 
 
-def test_a_task_that_serves_nobody_moves_for_nothing() -> None:
+def test_evicting_an_unavailable_task_needs_no_budget() -> None:
     tasks = [running(1), running(2, state=TASK_STATE_STARTING)]
     owner = web(2, disruption=DisruptionBudget(max_unavailable=Budget(count=0)))
     assert moved(decided(owner, tasks, drained())) == [2]
 
 
-def test_a_node_that_is_lost_is_no_matter_of_budgets() -> None:
+def test_budgets_do_not_apply_to_a_down_node() -> None:
     lost = node("n1")
     lost.status.state = NODE_STATE_DOWN
     owner = web(disruption=DisruptionBudget(max_unavailable=Budget(count=0)))
     assert moved(decided(owner, FOUR, lost)) == [1, 2, 3, 4]
 
 
-def test_a_drain_is_told_of_once() -> None:
+def test_a_drain_is_reported_once() -> None:
     first = decided(web(), FOUR, drained())
     stopped = running(1, state=TASK_STATE_SHUTDOWN, desired=TASK_STATE_SHUTDOWN)
     back = task("t1b", slot=1, on="n2", state=TASK_STATE_RUNNING)
@@ -161,19 +161,19 @@ def test_a_drain_is_told_of_once() -> None:
 @pytest.mark.parametrize(
     ("at_once", "slots"), [(True, [1, 2]), (False, [1])], ids=["at once", "within the budget"]
 )
-def test_an_evicted_task_leaves_a_node_that_is_well(at_once: bool, slots: list[int]) -> None:
-    eviction = Eviction(reason="makes room for db", at_once=at_once)
+def test_an_evicted_task_leaves_a_healthy_node(at_once: bool, slots: list[int]) -> None:
+    eviction = Eviction(reason="was preempted by db", at_once=at_once)
     tasks = [running(slot) for slot in (1, 2, 3, 4)]
     for one in tasks[:2]:
         one.eviction.CopyFrom(eviction)
     decision = decided(web(), tasks, node("n1"))
     assert moved(decision) == slots
     assert pick(decision, Tell)[0].event.message == (
-        "web.1 is started elsewhere than on n1: it makes room for db"
+        "web.1 is evicted from n1: it was preempted by db"
     )
     assert not any(a.task.HasField("eviction") for a in pick(decision, CreateTask))
 
 
-def test_a_waiting_task_is_not_moved() -> None:
+def test_a_pending_task_is_not_evicted() -> None:
     waiting = task("t1", slot=1, state=TASK_STATE_PENDING)
     assert not decided(web(1), [waiting], drained()).actions

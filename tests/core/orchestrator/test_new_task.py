@@ -1,4 +1,4 @@
-"""Tasks are made from their service, or from the task whose place they take."""
+"""Building tasks from a service, or as the replacement of another task."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PORT = PortConfig(target=80, published=8080)
 Ports: TypeAlias = list[tuple[int, int, PublishMode.ValueType]]
 
 
-def test_a_new_task_is_all_that_its_service_asks_for() -> None:
+def test_a_new_task_copies_the_service_spec() -> None:
     owner = service(spec=service_spec("web", ports=[PORT]), spec_version=7)
     owner.job_iteration = 3
     owner.spec.endpoint.drain_s = 4
@@ -45,7 +45,7 @@ def test_a_task_fills_a_slot_or_a_node_and_never_both() -> None:
         new_task(service(), slot=1, node_id="n1")
 
 
-def test_a_successor_does_the_same_in_the_same_slot_on_any_node() -> None:
+def test_a_successor_keeps_the_spec_and_slot_but_not_the_node() -> None:
     old = task(of=service(spec_version=4), slot=3, on="n1", state=TASK_STATE_RUNNING)
     old.stop_first = True
     following = successor(old, start_after_ms=900)
@@ -79,7 +79,7 @@ def test_ports_that_a_container_is_bound_to_make_it_outdated(
     assert is_current(service(spec=service_spec(ports=ports(service_ports))), made) is current
 
 
-def test_what_counts_is_what_a_task_runs_not_when_it_was_made() -> None:
+def test_a_task_is_current_by_its_spec_and_not_its_version() -> None:
     old = task(of=service(spec_version=1))
     assert is_current(service(spec_version=3), old)
     assert not is_current(
@@ -87,16 +87,16 @@ def test_what_counts_is_what_a_task_runs_not_when_it_was_made() -> None:
     )
 
 
-def test_no_task_is_made_before_its_ports_are_known_or_after_the_end() -> None:
+def test_no_task_is_created_before_ports_are_allocated_or_during_removal() -> None:
     owner = service(spec=service_spec(ports=[PortConfig(target=80)]))
-    assert not may_make_tasks(owner), "nobody has chosen a port yet"
+    assert not may_make_tasks(owner), "the port is not allocated yet"
     owner.ports[0].published = 30000
     assert may_make_tasks(owner)
     owner.removing = True
     assert not may_make_tasks(owner)
 
 
-def test_slots_are_numbers_or_nodes_and_hold_what_keeps_them() -> None:
+def test_slots_are_keyed_by_number_or_node_and_list_their_occupants() -> None:
     rows = [
         task("t1", slot=2, on="n1", desired=TASK_STATE_SHUTDOWN),
         task("t2", slot=2, on="n2"),

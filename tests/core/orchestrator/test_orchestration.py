@@ -1,4 +1,4 @@
-"""All the loops together on a toy swarm: whatever happens, what is wanted runs in the end."""
+"""All orchestration controllers together on a toy cluster converge on the desired state."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ def web(image: str = "web:1", replicas: int | None = 3) -> ServiceSpec:
 
 
 def assert_in_order(world: ToyWorld, wanted: int) -> None:
-    """Exactly one live task in each of `wanted` slots, nothing left to decide.
+    """Assert that `wanted` slots each have exactly one live task, and that no action is pending.
 
-    Slots of nodes that are down keep what ran there, or nothing.
+    Slots of down nodes are ignored: they may keep their task or be empty.
     """
     assert len(world.running()) == wanted
     slots = held_slots(world.tasks())
@@ -43,7 +43,7 @@ def assert_in_order(world: ToyWorld, wanted: int) -> None:
     assert not world.decide()
 
 
-def test_a_service_gets_its_tasks_scales_and_goes() -> None:
+def test_a_service_is_created_scaled_and_removed() -> None:
     world = ToyWorld()
     world.deploy(web(replicas=3))
     world.settle()
@@ -57,7 +57,7 @@ def test_a_service_gets_its_tasks_scales_and_goes() -> None:
     world.deploy(web(replicas=1))
     world.settle()
     assert_in_order(world, 1)
-    assert len(world.tasks()) == 1, "what was scaled away is forgotten"
+    assert len(world.tasks()) == 1, "scaled-down tasks are deleted"
 
     world.remove()
     world.settle()
@@ -96,7 +96,7 @@ def test_tasks_of_a_dead_node_run_elsewhere_at_once() -> None:
     assert not [task for task in world.view.tasks.by("node_id", "n1") if is_live(task)]
 
 
-def test_tasks_of_a_node_that_stays_away_are_given_up_after_a_day() -> None:
+def test_tasks_of_a_down_node_are_orphaned_after_a_day() -> None:
     world = ToyWorld(node_count=2)
     world.deploy(web(replicas=2))
     world.settle()
@@ -107,7 +107,7 @@ def test_tasks_of_a_node_that_stays_away_are_given_up_after_a_day() -> None:
     assert not [task for task in world.view.tasks.by("node_id", "n1") if is_live(task)]
 
 
-def test_a_removed_service_goes_though_one_of_its_nodes_is_down() -> None:
+def test_a_removed_service_is_deleted_although_one_of_its_nodes_is_down() -> None:
     world = ToyWorld(node_count=2)
     world.deploy(web(replicas=4))
     world.settle()
@@ -118,7 +118,7 @@ def test_a_removed_service_goes_though_one_of_its_nodes_is_down() -> None:
     assert not list(world.view.tasks)
 
 
-def test_a_global_service_runs_once_on_every_node_that_may_have_it() -> None:
+def test_a_global_service_runs_once_on_every_eligible_node() -> None:
     world = ToyWorld(node_count=3)
     world.deploy(web(replicas=None))
     world.settle()
@@ -166,13 +166,13 @@ def test_a_constraint_that_a_node_stops_meeting_moves_its_tasks() -> None:
     assert {task.node_id for task in world.running()} == {"n2"}
 
 
-def test_a_service_waits_for_what_it_depends_on() -> None:
+def test_a_service_waits_for_its_dependencies() -> None:
     world = ToyWorld(fates={"migrate:1": exits(5000, code=0)})
     app = web()
     app.depends_on.extend([Dependency(service="db"), Dependency(service="migrate")])
     world.deploy(app, "s1")
     world.settle()
-    assert not world.tasks("s1"), "nothing is named db yet"
+    assert not world.tasks("s1"), "db does not exist yet"
 
     migrate = service_spec("migrate", task=task_spec("migrate:1"))
     migrate.replicated_job.completions = 1
@@ -190,7 +190,7 @@ def test_a_service_waits_for_what_it_depends_on() -> None:
     app.replicated.replicas = 4
     world.deploy(app, "s1")
     world.settle(1000)
-    assert len(world.running("s1")) == 4, "only the beginning waits"
+    assert len(world.running("s1")) == 4, "only the first tasks wait"
 
 
 def test_a_crashing_task_never_loops_without_back_off() -> None:
@@ -199,7 +199,7 @@ def test_a_crashing_task_never_loops_without_back_off() -> None:
     world.settle(3_600_000)
     doubling, every_five_minutes = 12, 1 + (3600 - 511) // 300
     assert world.told().count("TaskFailed") == doubling + every_five_minutes
-    assert len(world.tasks()) <= 14, "history has an end"
+    assert len(world.tasks()) <= 14, "task history is bounded"
 
 
 EVENTS = st.lists(
@@ -225,7 +225,7 @@ EVENTS = st.lists(
 @pytest.mark.parametrize("is_global", [False, True], ids=["replicated", "global"])
 @given(events=EVENTS)
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
-def test_whatever_happens_what_is_wanted_runs_in_the_end(
+def test_the_service_converges_after_random_events(
     is_global: bool, events: list[tuple[str, Any]]
 ) -> None:
     world = ToyWorld(node_count=3)
@@ -283,7 +283,7 @@ def happen_to_node(world: ToyWorld, node_id: str, kind: str) -> None:
             raise AssertionError(kind)
 
 
-def test_a_service_waits_for_one_that_runs_to_its_end_and_is_no_job() -> None:
+def test_a_service_waits_for_a_non_job_dependency_to_complete() -> None:
     world = ToyWorld(fates={"migrate:1": exits(5000, code=0)})
     app = web()
     app.depends_on.add(service="migrate", condition=DEPENDENCY_CONDITION_COMPLETED)
@@ -314,7 +314,7 @@ def test_a_drain_never_takes_more_than_the_budget_allows() -> None:
 
 
 @pytest.mark.parametrize("behind_ms", [0, 30_000])
-def test_a_leader_whose_clock_is_behind_relieves_each_task_once(behind_ms: int) -> None:
+def test_a_leader_whose_clock_is_behind_replaces_each_task_once(behind_ms: int) -> None:
     world = ToyWorld(node_count=2)
     spec = web(replicas=8)
     spec.update.order = UPDATE_ORDER_START_FIRST

@@ -9,19 +9,19 @@ def told(before: ContainerStatus, now: ContainerStatus) -> list[tuple[str, str]]
     return [(one.event.reason, one.event.message) for one in found]
 
 
-def test_restarts_and_killings_are_told_once() -> None:
+def test_restarts_and_kills_are_reported_once() -> None:
     runs = ContainerStatus(name="web", restarts=1)
     killed = ContainerStatus(name="web", restarts=1, killed_because="its liveness probe failed: x")
     again = ContainerStatus(name="web", restarts=2, message="its liveness probe failed: x")
     assert told(runs, runs) == []
     assert told(runs, killed) == [
-        ("ContainerUnhealthy", "container web is ended: its liveness probe failed: x")
+        ("ContainerUnhealthy", "container web was killed: its liveness probe failed: x")
     ]
     assert told(killed, killed) == []
     assert told(killed, again) == [
         (
             "ContainerRestarted",
-            "container web is restarted in place (2): its liveness probe failed: x",
+            "container web restarted (restart 2): its liveness probe failed: x",
         )
     ]
     assert told(ContainerStatus(name="other"), ContainerStatus(name="web")) == []

@@ -16,8 +16,8 @@ from tests.core.pick import pick
 from tests.core.scheduler.placement_rows import node, service, task
 
 NO_ROOM = (
-    "no node takes it; needs 1.0 cpus (missing on 1 of 1); "
-    "nearest is host-a: make room for 1.0 cpus on host-a, or reserve less"
+    "no suitable node; needs 1.0 cpus (missing on 1 of 1); "
+    "closest match is host-a: free up 1.0 cpus on host-a, or reserve less"
 )
 SERVICES = {name: service(name) for name in ("web", "db", "batch", "agent")}
 SERVICES["agent"].spec.ClearField("replicated")
@@ -48,14 +48,14 @@ def with_volume(row: Task) -> Task:
 
 
 def evicted(nodes: Iterable[Node], *tasks: Task) -> tuple[list[str], list[str]]:
-    """Return who leaves, and the nodes that somebody is nominated for."""
+    """Return the ids of the evicted tasks, and the nominated nodes."""
     decision = reconcile(nodes, SERVICES, tasks, 0)
     assert all(one.at_once for one in pick(decision, Evict))
     leaving = sorted(one.task_id for one in pick(decision, Evict))
     return leaving, [one.node_id for one in pick(decision, Nominate)]
 
 
-def test_a_task_of_a_lower_priority_makes_room() -> None:
+def test_a_lower_priority_task_is_preempted() -> None:
     assert evicted([node("a", cpus=1)], runs("w"), waits("d")) == (["w"], ["a"])
 
 
@@ -76,23 +76,25 @@ def test_a_task_of_a_lower_priority_makes_room() -> None:
         "its data is there",
     ],
 )
-def test_nobody_leaves_in_vain(running: Task, waiting: Task) -> None:
+def test_nothing_is_preempted_if_it_is_not_allowed_or_would_not_help(
+    running: Task, waiting: Task
+) -> None:
     assert evicted([node("a", cpus=1)], running, waiting) == ([], [])
 
 
-def test_nobody_leaves_for_a_task_that_never_preempts() -> None:
+def test_nothing_is_preempted_for_a_task_that_never_preempts() -> None:
     waiting = waits("d")
     waiting.spec.never_preempts = True
     assert evicted([node("a", cpus=1)], runs("w"), waiting) == ([], [])
 
 
-def test_nobody_leaves_before_the_scheduler_has_looked() -> None:
+def test_nothing_is_preempted_before_the_scheduler_has_tried() -> None:
     waiting = waits("d")
     waiting.pending_reason = ""
     assert evicted([node("a", cpus=1)], runs("w"), waiting) == ([], [])
 
 
-def test_the_lowest_priorities_leave_then_the_fewest_tasks() -> None:
+def test_the_lowest_priorities_are_preferred_then_the_fewest_victims() -> None:
     nodes = [node("a", cpus=2), node("b", cpus=2), node("c", cpus=2)]
     rows = [
         runs("a1", on="a", cpus=2, priority=5),
@@ -103,18 +105,18 @@ def test_the_lowest_priorities_leave_then_the_fewest_tasks() -> None:
     assert evicted(nodes, *rows, waits("d", cpus=2)) == (["c1"], ["c"])
 
 
-def test_no_more_leave_than_must() -> None:
+def test_the_set_of_victims_is_minimal() -> None:
     rows = [runs("small", cpus=0.5), runs("large", cpus=2, priority=1)]
     assert evicted([node("a", cpus=3)], *rows, waits("d", cpus=2)) == (["large"], ["a"])
 
 
-def test_nobody_leaves_where_others_are_leaving_already() -> None:
+def test_nothing_is_preempted_if_departing_tasks_free_enough() -> None:
     leaving = runs("w")
-    leaving.eviction.CopyFrom(Eviction(reason="makes room for db", at_once=True))
+    leaving.eviction.CopyFrom(Eviction(reason="was preempted by db", at_once=True))
     assert evicted([node("a", cpus=1)], leaving, waits("d")) == ([], ["a"])
 
 
-def test_room_that_is_made_for_one_is_not_promised_to_another() -> None:
+def test_capacity_freed_for_one_task_is_not_counted_for_another() -> None:
     rows = [runs("w1"), runs("w2")]
     assert evicted([node("a", cpus=2)], *rows, waits("d1"), waits("d2")) == (
         ["w1", "w2"],
@@ -128,7 +130,7 @@ def test_the_highest_priority_is_served_first() -> None:
     assert pick(decision, Nominate) == [Nominate("high", "a")]
 
 
-def test_a_node_is_kept_for_whom_it_was_nominated() -> None:
+def test_a_node_is_reserved_for_its_nominated_task() -> None:
     nominated = waits("d")
     nominated.nominated_node_id = "a"
     stopping = runs("w", cpus=0.5)
@@ -138,9 +140,9 @@ def test_a_node_is_kept_for_whom_it_was_nominated() -> None:
     [left] = place(rows, tally([node("a", cpus=1)], rows, 0))
     assert left == SetPendingReason(
         "low",
-        "no node takes it; needs a node that is not kept for tasks of a higher priority "
+        "no suitable node; needs a node that is not reserved for higher-priority tasks "
         "(missing on 1 of 1); "
-        "nearest is host-a: wait until db has its node, or raise the priority",
+        "closest match is host-a: wait until db is scheduled, or raise the priority",
     )
 
 
@@ -155,12 +157,12 @@ def test_priorities_matter_only_where_there_are_several() -> None:
     st.lists(st.tuples(st.integers(0, 3), st.sampled_from([0.5, 1, 2])), max_size=6),
     st.lists(st.tuples(st.integers(0, 3), st.sampled_from([0.5, 1, 2])), max_size=4),
 )
-def test_whoever_leaves_has_a_lower_priority_and_makes_room(
-    there: list[tuple[int, float]], waiting: list[tuple[int, float]]
+def test_victims_have_a_lower_priority_and_free_enough_capacity(
+    existing: list[tuple[int, float]], waiting: list[tuple[int, float]]
 ) -> None:
     rows = [
         runs(f"r{i}", on="ab"[i % 2], cpus=cpus, priority=priority)
-        for i, (priority, cpus) in enumerate(there)
+        for i, (priority, cpus) in enumerate(existing)
     ]
     asks = [
         waits(f"w{i}", cpus=cpus, priority=priority, service=f"s{i}")
@@ -187,4 +189,4 @@ def test_whoever_leaves_has_a_lower_priority_and_makes_room(
             tallies[nominated[one.id]].add(one)
     for node_id, on in tallies.items():
         grown = on.nano_cpus > before[node_id]
-        assert not grown or on.nano_cpus <= on.nano_cpus_in_all
+        assert not grown or on.nano_cpus <= on.total_nano_cpus

@@ -1,4 +1,6 @@
-"""What a task that runs and is not ready is good for: nothing but to be waited for."""
+"""A running task that is not ready gets no traffic and does not count for updates or
+dependencies.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ MONITOR_MS = 1000
 def deployed(
     replicas: int = 3, *, ready_after_ms: float = 0, **update: object
 ) -> tuple[ReadyWorld, ServiceSpec]:
-    """Return a world where web:1 runs and is ready, and the spec that asks for web:2."""
+    """Return a cluster in which web:1 is ready, and the spec for web:2."""
     world = ReadyWorld(ready_after_ms={"web:2": ready_after_ms})
     spec = service_spec("web", replicas=replicas, task=task_spec("web:1"))
     spec.update.CopyFrom(
@@ -56,7 +58,7 @@ def deployed(
 
 
 class Least:
-    """Remembers the fewest tasks that served at any time."""
+    """Records the minimum number of serving tasks."""
 
     def __init__(self) -> None:
         self.ready = 1_000
@@ -67,7 +69,7 @@ class Least:
 
 
 @pytest.mark.parametrize("ready_after_ms", [0, 700, 30_000])
-def test_a_batch_is_not_over_until_its_tasks_are_ready_and_have_stayed_so(
+def test_a_batch_ends_only_after_its_tasks_stay_ready_for_the_monitor_period(
     ready_after_ms: int,
 ) -> None:
     world, spec = deployed(3, ready_after_ms=ready_after_ms)
@@ -105,7 +107,7 @@ def test_a_version_that_is_never_ready_costs_one_task_and_is_rolled_back() -> No
     assert least.ready == 2
 
 
-def test_a_task_that_loses_its_readiness_has_to_prove_itself_anew() -> None:
+def test_losing_readiness_restarts_the_monitor_period() -> None:
     world, spec = deployed(1, ready_after_ms=0)
     world.deploy(spec)
     world.settle(STOP_MS + MONITOR_MS // 2)
@@ -120,7 +122,7 @@ def test_a_task_that_loses_its_readiness_has_to_prove_itself_anew() -> None:
     assert world.service().rollout.completed_at_ms == again_ms + MONITOR_MS
 
 
-def test_a_pod_that_crashes_again_and_again_fails_its_update_before_the_deadline() -> None:
+def test_a_crash_looping_pod_fails_its_update_before_the_deadline() -> None:
     world, spec = deployed(3, ready_after_ms=math.inf)
     world.deploy(spec)
     world.settle(1000)
@@ -139,7 +141,7 @@ def test_a_pod_that_crashes_again_and_again_fails_its_update_before_the_deadline
     assert [slot.unhealthy(0) for slot in slots] == [f"web.{new.slot}: back-off 20 s"]
 
 
-# --- routes and waits
+# --- routes and dependencies
 
 
 def answering(*, unready: bool = False) -> Task:
@@ -150,7 +152,7 @@ def answering(*, unready: bool = False) -> Task:
 
 
 @pytest.mark.parametrize("unready", [False, True])
-def test_only_a_ready_task_is_in_the_routes_and_told_to_neighbours(unready: bool) -> None:
+def test_only_a_ready_task_is_routed_to_and_gossiped(unready: bool) -> None:
     row = service("s1", service_spec("web", replicas=1))
     row.ports.append(PortConfig(target=80, published=8080))
     task = answering(unready=unready)
@@ -163,7 +165,7 @@ def test_only_a_ready_task_is_in_the_routes_and_told_to_neighbours(unready: bool
     ("condition", "waits"),
     [(DEPENDENCY_CONDITION_STARTED, False), (DEPENDENCY_CONDITION_HEALTHY, True)],
 )
-def test_who_waits_for_a_healthy_service_waits_for_a_ready_one(
+def test_a_healthy_dependency_must_be_ready(
     condition: DependencyCondition.ValueType, waits: bool
 ) -> None:
     spec = service_spec("web", replicas=1)
@@ -179,11 +181,11 @@ def test_who_waits_for_a_healthy_service_waits_for_a_ready_one(
     assert not is_news(answering(), answering())
 
 
-def test_since_when_it_is_ready_is_kept_within_what_managers_know() -> None:
+def test_the_reported_readiness_time_is_clamped() -> None:
     task = Task(created_at_ms=100, updated_at_ms=900)
     task.status.state = TASK_STATE_RUNNING
     task.status.since_ms = 200
     assert readiness_since_ms(task) == 200
-    for said_ms, expected in ((500, 500), (50, 200), (5000, 900)):
-        task.status.readiness_since_ms = said_ms
+    for reported_ms, expected in ((500, 500), (50, 200), (5000, 900)):
+        task.status.readiness_since_ms = reported_ms
         assert readiness_since_ms(task) == expected

@@ -1,4 +1,4 @@
-"""What is over is forgotten, and nothing else is."""
+"""The reaper deletes exactly the objects that are no longer needed."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ UP, DOWN = node("up"), node("down", state=NODE_STATE_DOWN)
 NODES = {"up": UP, "down": DOWN}
 
 ROWS = [
-    # observed, desired, node: forgotten
+    # observed, desired, node: deleted
     (TASK_STATE_RUNNING, TASK_STATE_RUNNING, "up", False),
     (TASK_STATE_RUNNING, TASK_STATE_REMOVE, "up", False),
     (TASK_STATE_SHUTDOWN, TASK_STATE_REMOVE, "up", True),
@@ -49,13 +49,13 @@ ROWS = [
 ]
 
 
-@pytest.mark.parametrize(("observed", "desired", "on", "forgotten"), ROWS)
-def test_a_task_is_forgotten_when_nobody_needs_its_row(
-    observed: TaskState.ValueType, desired: TaskState.ValueType, on: str, forgotten: bool
+@pytest.mark.parametrize(("observed", "desired", "on", "deleted"), ROWS)
+def test_a_task_is_deleted_when_it_is_no_longer_needed(
+    observed: TaskState.ValueType, desired: TaskState.ValueType, on: str, deleted: bool
 ) -> None:
     row = task(on=on, state=observed, desired=desired)
     decision = reap("s1", service(), [row], NODES, 0)
-    assert decision.actions == ((DeleteTask("t1"),) if forgotten else ())
+    assert decision.actions == ((DeleteTask("t1"),) if deleted else ())
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_each_slot_keeps_its_newest_ended_tasks(
     assert deleted == [f"t{i:02}" for i in range(30 - kept)]
 
 
-def test_a_removed_service_goes_with_its_last_task() -> None:
+def test_a_removed_service_is_deleted_after_its_last_task() -> None:
     owner = service()
     owner.removing = True
     leaving = task(on="up", state=TASK_STATE_RUNNING, desired=TASK_STATE_REMOVE)
@@ -120,7 +120,7 @@ ANY_TASK = st.builds(
     owner=st.sampled_from([None, service()]),
     history=st.integers(1, 3),
 )
-def test_it_comes_to_an_end_and_forgets_nobody_who_is_to_run(
+def test_reaping_converges_and_keeps_every_task_that_should_run(
     rows: list[Task], owner: Service | None, history: int
 ) -> None:
     wanted = [row for row in rows if owner and keeps_slot(row) and is_live(row)]
@@ -172,20 +172,20 @@ def of_stack(stack_id: str, **uses: str) -> Service:
         ([of_stack("k2", config="c1")], {"w1", "x1"}),
         ([of_stack("k2", secret="shop_key")], {"w1", "c1"}),
     ],
-    ids=["alone", "own service", "stranger", "net by name", "net by id", "config", "secret"],
+    ids=["alone", "own service", "other stack", "net by name", "net by id", "config", "secret"],
 )
-def test_a_removed_stack_goes_when_its_services_have_and_nobody_uses_what_it_has(
+def test_a_removed_stack_is_deleted_once_its_services_are_gone_and_its_objects_unused(
     services: list[Service], deleted: set[str]
 ) -> None:
     decision = reap_stack(shop(), BELONGINGS, services)
     assert {a.row_id for a in pick(decision, DeleteRow)} == deleted
 
 
-def test_a_stack_that_stays_loses_nothing() -> None:
+def test_nothing_is_deleted_from_a_stack_that_is_not_being_removed() -> None:
     assert not reap_stack(shop(removing=False), BELONGINGS, []).actions
 
 
-# --- agents that cannot tell
+# --- orphaned tasks
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_a_stack_that_stays_loses_nothing() -> None:
     ],
     ids=["up", "down", "removed", "removed, but still wanted"],
 )
-def test_stopped_tasks_are_given_up_when_their_node_is_removed(
+def test_stopped_tasks_are_orphaned_when_their_node_is_removed(
     host: Node | None, desired: TaskState.ValueType, ended: bool, again: bool
 ) -> None:
     row = task(on="n1", state=TASK_STATE_RUNNING, desired=desired)
@@ -207,7 +207,7 @@ def test_stopped_tasks_are_given_up_when_their_node_is_removed(
     assert decision.look_again_ms == (ORPHANED_AFTER_MS if again else None)
 
 
-def test_or_when_it_has_been_down_for_a_day() -> None:
+def test_stopped_tasks_are_orphaned_when_their_node_has_been_down_for_a_day() -> None:
     row = task(on="down", state=TASK_STATE_RUNNING, desired=TASK_STATE_SHUTDOWN)
     decision = orphans("down", DOWN, [row], ORPHANED_AFTER_MS)
     assert pick(decision, EndTask)[0].error == "node down has been down for a day"

@@ -67,7 +67,7 @@ def test_services_of_one_task_are_spread_by_all_the_tasks_of_a_node() -> None:
     assert sorted(Counter(one.node_id for one in moved).values()) == [2, 2, 2]
 
 
-def test_the_values_that_a_service_is_spread_over_come_first() -> None:
+def test_spread_keys_take_precedence() -> None:
     zones = [node("a", labels={"zone": "x"}), node("b", labels={"zone": "x"})]
     zones.append(node("c", labels={"zone": "y"}))
     spread = Placement(spread=["node.labels.zone"])
@@ -83,13 +83,13 @@ def test_the_values_that_a_service_is_spread_over_come_first() -> None:
         [running("t1", "a"), running("t2", "a", service="db")],
         [],
     ],
-    ids=["even as they are", "one more is no matter", "nothing there"],
+    ids=["balanced", "single node", "no tasks"],
 )
-def test_what_is_even_stays(tasks: list[Task]) -> None:
+def test_balanced_tasks_do_not_move(tasks: list[Task]) -> None:
     assert not planned(NODES[:2] if len(tasks) < 2 or tasks[1].node_id == "b" else NODES[:1], tasks)
 
 
-def test_a_task_stays_where_it_must_be() -> None:
+def test_tied_binpacked_and_updating_tasks_do_not_move() -> None:
     tied = Placement(constraints=["node.hostname == host-a"])
     near = Placement(affinity=[TaskAffinity(service="db", topology_key="node.hostname")])
     packed = Placement(strategy=PLACEMENT_STRATEGY_BINPACK)
@@ -116,13 +116,13 @@ def test_a_paused_node_keeps_its_tasks() -> None:
     assert not planned([paused, node("b")], [running(f"t{i}", "a") for i in range(4)])
 
 
-def test_nothing_is_planned_while_something_moves() -> None:
+def test_nothing_is_planned_while_an_eviction_is_in_progress() -> None:
     tasks = [running(f"t{i}", "a") for i in range(4)]
-    tasks[0].eviction.CopyFrom(Eviction(reason="is spread better elsewhere"))
+    tasks[0].eviction.CopyFrom(Eviction(reason="is being rebalanced"))
     assert not planned(NODES, tasks)
 
 
-def test_a_plan_is_made_no_further_than_asked() -> None:
+def test_a_plan_can_be_limited_to_its_first_moves() -> None:
     tasks = [running(f"t{i}", "a") for i in range(30)]
     assert len(first(plan(NODES, tasks, around(), 0), 3)) == 3
 
@@ -132,10 +132,10 @@ def test_a_plan_is_made_no_further_than_asked() -> None:
         st.tuples(st.sampled_from("abc"), st.sampled_from(["web", "db"])), min_size=1, max_size=20
     )
 )
-def test_a_plan_evens_every_service_out_and_leaves_nothing_for_the_next(
-    there: list[tuple[str, str]],
+def test_a_plan_balances_every_service_and_converges(
+    existing: list[tuple[str, str]],
 ) -> None:
-    tasks = [running(f"t{i}", on, service=name) for i, (on, name) in enumerate(there)]
+    tasks = [running(f"t{i}", on, service=name) for i, (on, name) in enumerate(existing)]
     moved = as_moved(tasks, planned(NODES, tasks))
     for name in ("web", "db"):
         after = counts(moved, name)

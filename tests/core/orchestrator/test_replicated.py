@@ -1,4 +1,4 @@
-"""A replicated service has as many filled slots as it asks for."""
+"""A replicated service has as many filled slots as its spec has replicas."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def removed(decision: Decision) -> set[str]:
         (2, [running(1), running(4)], []),
         (0, [], []),
     ],
-    ids=["from nothing", "a hole", "a hole nobody minds", "nothing wanted"],
+    ids=["from nothing", "a gap", "a harmless gap", "zero replicas"],
 )
 def test_missing_slots_are_filled_from_the_lowest_number(
     replicas: int, present: list[Task], made: list[int]
@@ -74,7 +74,7 @@ def test_missing_slots_are_filled_from_the_lowest_number(
     ],
     ids=["waits", "to be restarted", "given up", "history", "leaving"],
 )
-def test_a_slot_is_filled_while_a_task_keeps_it(
+def test_a_slot_is_filled_while_a_task_occupies_it(
     observed: TaskState.ValueType, desired: TaskState.ValueType, is_filled: bool
 ) -> None:
     row = task(state=observed, desired=desired)
@@ -97,11 +97,13 @@ def test_two_tasks_in_one_slot_fill_one_slot() -> None:
     ],
     ids=["does not run", "low but does not run", "crowded node", "highest"],
 )
-def test_scaling_down_takes_what_is_missed_least(present: list[Task], leaves: set[str]) -> None:
+def test_scaling_down_removes_unavailable_then_crowded_then_highest_slots(
+    present: list[Task], leaves: set[str]
+) -> None:
     assert removed(reconcile(web(2), present, NODES, NOW_MS)) == leaves
 
 
-def test_scaling_down_forgets_a_slots_history_too() -> None:
+def test_scaling_down_also_removes_the_slots_history() -> None:
     history = task("old", slot=2, state=TASK_STATE_FAILED, desired=TASK_STATE_SHUTDOWN)
     decision = reconcile(web(1), [running(1), running(2), history], NODES, NOW_MS)
     assert removed(decision) == {"t2", "old"}
@@ -150,7 +152,7 @@ def test_a_removed_service_loses_every_task_and_gets_none() -> None:
     assert not created(decision)
 
 
-def test_nothing_starts_that_may_not() -> None:
+def test_no_slot_is_filled_while_starting_is_not_allowed() -> None:
     assert not reconcile(web(3), [], NODES, NOW_MS, may_start=False).actions
 
 
@@ -172,7 +174,7 @@ def test_a_large_service_is_filled_in_steps_that_fit_into_the_log() -> None:
         max_size=12,
     ),
 )
-def test_done_again_and_again_it_comes_to_rest_with_the_right_slots(
+def test_reconciling_converges_on_the_desired_slots(
     replicas: int, rows: list[tuple[int, str, TaskState.ValueType, TaskState.ValueType]]
 ) -> None:
     tasks = {
@@ -192,6 +194,6 @@ def test_done_again_and_again_it_comes_to_rest_with_the_right_slots(
                 assert action.state > tasks[action.task_id].desired_state
                 tasks[action.task_id].desired_state = action.state
     else:
-        raise AssertionError("it goes on without end")
+        raise AssertionError("reconciling does not converge")
     held = {row.slot for row in tasks.values() if row.desired_state <= TASK_STATE_COMPLETE}
     assert len(held) == replicas

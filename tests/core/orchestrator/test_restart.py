@@ -1,4 +1,4 @@
-"""Ended tasks are replaced as their policy says, counted from rows alone."""
+"""Terminated tasks are replaced according to their restart policy, using only stored tasks."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def delay_of(decision: Decision) -> int | None:
 
 
 ENDS = [
-    # state, condition, job: restarted, told as
+    # state, condition, job: restarted, event reason
     (TASK_STATE_FAILED, RESTART_CONDITION_ANY, False, True, "TaskFailed"),
     (TASK_STATE_REJECTED, RESTART_CONDITION_ANY, False, True, "TaskFailed"),
     (TASK_STATE_COMPLETE, RESTART_CONDITION_ANY, False, True, "TaskEnded"),
@@ -87,13 +87,13 @@ ENDS = [
 ]
 
 
-@pytest.mark.parametrize(("state", "condition", "job", "restarted", "told"), ENDS)
+@pytest.mark.parametrize(("state", "condition", "job", "restarted", "reason"), ENDS)
 def test_the_condition_decides_whether_an_ended_task_is_replaced(
     state: TaskState.ValueType,
     condition: RestartCondition.ValueType,
     job: bool,
     restarted: bool,
-    told: str | None,
+    reason: str | None,
 ) -> None:
     owner = web(RestartPolicy(condition=condition), job=job)
     row = ended(owner, 1, state=state, at_ms=NOW_MS - 1000)
@@ -103,10 +103,10 @@ def test_the_condition_decides_whether_an_ended_task_is_replaced(
     desired = [a.state for a in pick(decision, SetDesiredState)]
     assert desired == [TASK_STATE_SHUTDOWN if restarted else TASK_STATE_COMPLETE]
     reasons = [a.event.reason for a in pick(decision, Tell)]
-    assert reasons == ([told] if told else [])
+    assert reasons == ([reason] if reason else [])
 
 
-def test_a_task_that_could_not_be_prepared_is_replaced_after_its_delay_and_not_before() -> None:
+def test_a_rejected_task_is_replaced_only_after_its_delay() -> None:
     owner = web(RestartPolicy(delay_s=2))
     row = ended(owner, 1, state=TASK_STATE_REJECTED, at_ms=NOW_MS)
     row.desired_state = TASK_STATE_RUNNING
@@ -115,15 +115,15 @@ def test_a_task_that_could_not_be_prepared_is_replaced_after_its_delay_and_not_b
     assert made.task.start_after_ms == NOW_MS + 2000
 
 
-def test_a_task_that_may_not_be_restarted_is_given_up_at_once() -> None:
+def test_a_rejected_task_that_may_not_restart_is_finalized_at_once() -> None:
     owner = web(RestartPolicy(condition=RESTART_CONDITION_NONE))
     row = ended(owner, 1, state=TASK_STATE_REJECTED, at_ms=NOW_MS)
     row.desired_state = TASK_STATE_RUNNING
-    [told] = pick(restart(owner, [row], NOW_MS), Tell)
-    assert told.event.reason == "RestartGivenUp"
+    [action] = pick(restart(owner, [row], NOW_MS), Tell)
+    assert action.event.reason == "RestartGivenUp"
 
 
-def test_what_runs_or_was_dealt_with_is_left_alone() -> None:
+def test_running_and_already_handled_tasks_are_left_alone() -> None:
     owner = web()
     rows = [
         task("a", of=owner, slot=1, state=TASK_STATE_RUNNING),
@@ -139,7 +139,7 @@ def test_a_removed_service_restarts_nothing() -> None:
     assert not restart(owner, history(owner, [NOW_MS]), NOW_MS).actions
 
 
-def test_restarts_wait_longer_with_each_failure_but_for_the_first_up_to_five_minutes() -> None:
+def test_the_default_delay_starts_at_zero_and_doubles_up_to_five_minutes() -> None:
     delays = [delay_ms(RestartPolicy(), failures) for failures in range(1, 15)]
     assert delays[:5] == [0, 250, 500, 1000, 2000]
     assert delays[11:] == [256_000, 300_000, 300_000]
@@ -154,7 +154,7 @@ def test_restarts_wait_longer_with_each_failure_but_for_the_first_up_to_five_min
     ],
     ids=["own delay", "own limit", "a delay beyond the limit"],
 )
-def test_delays_are_the_policys(policy: RestartPolicy, third_ms: int) -> None:
+def test_the_policy_overrides_the_delays(policy: RestartPolicy, third_ms: int) -> None:
     assert delay_ms(policy, 3) == third_ms
 
 
@@ -167,13 +167,13 @@ def test_a_delay_is_never_above_its_limit_and_never_shrinks(
     assert delay_ms(policy, failures) <= max(limit_s or 300, delay_s, 0.25) * 1000
 
 
-def test_a_row_of_failures_is_read_from_the_slots_history() -> None:
+def test_consecutive_failures_are_counted_from_the_slots_history() -> None:
     owner = web()
     rows = history(owner, [NOW_MS - 9000, NOW_MS - 5000, NOW_MS])
     assert delay_of(restart(owner, rows, NOW_MS)) == 500
 
 
-def test_a_task_that_stayed_up_for_a_minute_ends_the_row() -> None:
+def test_a_task_that_stayed_up_for_a_minute_resets_the_backoff() -> None:
     owner = web()
     rows = history(owner, [NOW_MS - 80_000, NOW_MS - 70_000, NOW_MS], ran_ms=[10, 10, 60_000])
     assert delay_of(restart(owner, rows, NOW_MS)) == 0
@@ -197,7 +197,7 @@ def test_neither_other_slots_nor_other_versions_nor_stopped_tasks_count() -> Non
         ([300, 200, 100, 0], 150, True),
         ([30, 20, 10, 0], 150, False),
     ],
-    ids=["two used", "all used", "all used, long ago", "window forgets", "window does not forget"],
+    ids=["two used", "all used", "all used, long ago", "outside window", "inside window"],
 )
 def test_attempts_end_after_max_attempts_within_the_window(
     ends_s_ago: list[int], window_s: float, restarted: bool
@@ -208,17 +208,17 @@ def test_attempts_end_after_max_attempts_within_the_window(
     assert (delay_of(decision) is not None) is restarted
     if not restarted:
         message = pick(decision, Tell)[0].event.message
-        assert "not restarted: it was restarted 3 times" in message
+        assert "not restarting: the restart limit was reached (attempts: 3)" in message
 
 
-def test_people_are_told_why_and_when() -> None:
+def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
     owner = web()
     rows = history(owner, [NOW_MS - 1000, NOW_MS])
     rows[-1].status.exited, rows[-1].status.exit_code = True, 3
     event = pick(restart(owner, rows, NOW_MS), Tell)[0].event
     assert event.object_name == "web.1"
     why = "it ended with exit code 3 (2 times in a row)"
-    assert event.message == f"{why}; it is restarted in 0.25 s"
+    assert event.message == f"{why}; restarting in 0.25 s"
 
 
 @pytest.mark.parametrize(
@@ -231,6 +231,6 @@ def test_people_are_told_why_and_when() -> None:
     ],
     ids=["default", "no doubling", "many attempts", "flat"],
 )
-def test_as_much_history_is_kept_as_the_counts_need(policy: RestartPolicy, kept: int) -> None:
+def test_enough_history_is_kept_to_evaluate_the_policy(policy: RestartPolicy, kept: int) -> None:
     assert history_needed(policy) == kept
     assert delay_ms(policy, kept) == delay_ms(policy, kept + 1)

@@ -1,4 +1,4 @@
-"""A stateful service has its slots filled in order, each by one task at a time."""
+"""A stateful service fills its slots in order, with at most one running task each."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ DAY_MS = 24 * 3600 * 1000
 
 
 def one_of_each_name(world: ToyWorld) -> None:
-    """At no moment do two tasks of one name run, nodes that are down included."""
+    """Assert that no two tasks of one name are running, including on down nodes."""
     names = [
         task.name
         for task in world.view.tasks
@@ -43,7 +43,7 @@ def one_of_each_name(world: ToyWorld) -> None:
 
 
 def lowest_first(world: ToyWorld) -> None:
-    """Whoever runs for the first time does so while all before it run."""
+    """Assert that the running slots are the lowest ones, without gaps."""
     up = sorted(t.slot for t in world.view.tasks if t.status.state == TASK_STATE_RUNNING)
     assert up == list(range(1, len(up) + 1))
 
@@ -63,7 +63,7 @@ def order_made(tasks: list[Task], image: str) -> list[str]:
     return [task.name for task in sorted(of_image, key=lambda task: task.created_at_ms)]
 
 
-def test_tasks_have_names_hostnames_and_an_environment_that_tells_them() -> None:
+def test_tasks_have_stable_names_hostnames_and_identity_variables() -> None:
     world = ToyWorld(watch=one_of_each_name)
     spec = db(replicas=2, first_ordinal=5)
     spec.stateful.hostname = "store"
@@ -90,7 +90,7 @@ def test_a_first_task_that_never_gets_ready_holds_up_all_others() -> None:
     assert [task.name for task in world.holders()] == ["db-0"]
 
 
-def test_a_parallel_one_fills_all_slots_at_once() -> None:
+def test_a_parallel_service_fills_all_slots_at_once() -> None:
     world = ToyWorld(never_placed={"db:1"})
     world.deploy(db(replicas=3, parallel=True))
     world.settle(60_000)
@@ -113,7 +113,7 @@ def test_scaling_down_takes_the_highest_and_only_one_at_a_time() -> None:
     world.settle()
     assert names(world) == ["db-0", "db-1"]
     assert stopping == [5, 4, 3]
-    assert len(world.tasks()) == 2, "what was scaled away is forgotten"
+    assert len(world.tasks()) == 2, "scaled-down tasks are deleted"
 
 
 def test_another_first_ordinal_moves_the_range() -> None:
@@ -137,7 +137,7 @@ def test_a_killed_task_comes_back_under_its_name() -> None:
     assert (again.id != killed.id, again.hostname) == (True, "db-1")
 
 
-def test_what_a_silent_node_runs_is_not_run_elsewhere_until_it_is_known_to_have_ended() -> None:
+def test_a_task_on_a_down_node_is_not_replaced_until_it_is_known_to_have_terminated() -> None:
     world = ToyWorld(node_count=3, watch=one_of_each_name)
     world.deploy(db(replicas=3))
     world.settle()
@@ -150,7 +150,7 @@ def test_what_a_silent_node_runs_is_not_run_elsewhere_until_it_is_known_to_have_
     assert names(world) == ["db-0", "db-1", "db-2"]
 
 
-def test_a_node_that_is_removed_or_silent_for_a_day_is_waited_for_no_longer() -> None:
+def test_the_wait_ends_when_the_node_is_removed_or_down_for_a_day() -> None:
     for removes in (True, False):
         world = ToyWorld(node_count=3)
         world.deploy(db(replicas=3))
@@ -166,7 +166,7 @@ def test_a_node_that_is_removed_or_silent_for_a_day_is_waited_for_no_longer() ->
         assert names(world) == ["db-0", "db-1", "db-2"]
 
 
-def test_a_replacement_that_cannot_run_either_is_replaced_and_that_one_waits_too() -> None:
+def test_the_replacement_of_a_failed_replacement_also_waits() -> None:
     world = ToyWorld(node_count=3, watch=one_of_each_name)
     world.deploy(db(replicas=2))
     world.settle()
@@ -184,7 +184,7 @@ def test_a_replacement_that_cannot_run_either_is_replaced_and_that_one_waits_too
     assert "db-0" in names(world)
 
 
-def test_scaled_down_and_up_while_a_node_is_silent_still_runs_one_of_each_name() -> None:
+def test_scaling_down_and_up_during_a_node_outage_keeps_at_most_one_task_per_name() -> None:
     world = ToyWorld(node_count=3, watch=one_of_each_name)
     world.deploy(db(replicas=3))
     world.settle()
@@ -200,7 +200,7 @@ def test_scaled_down_and_up_while_a_node_is_silent_still_runs_one_of_each_name()
     assert names(world) == ["db-0", "db-1", "db-2"]
 
 
-def test_a_removed_service_waits_for_a_silent_node_so_that_its_name_is_not_used_again() -> None:
+def test_a_removed_service_waits_for_a_down_node_so_that_its_name_is_not_reused() -> None:
     world = ToyWorld(node_count=2)
     world.deploy(db(replicas=2))
     world.settle()
@@ -224,7 +224,7 @@ def test_updates_go_from_the_highest_ordinal_down_one_at_a_time() -> None:
     assert world.told() == ["RolloutCompleted"]
 
 
-def test_updates_by_a_budget_keep_the_order_and_the_names_alone() -> None:
+def test_budgeted_updates_keep_the_order_and_at_most_one_task_per_name() -> None:
     world = ToyWorld(watch=one_of_each_name)
     first, second = db(replicas=4), db("db:2", replicas=4)
     second.update.max_unavailable.count = 2
@@ -236,7 +236,7 @@ def test_updates_by_a_budget_keep_the_order_and_the_names_alone() -> None:
     assert [sorted(made[:2]), sorted(made[2:])] == [["db-2", "db-3"], ["db-0", "db-1"]]
 
 
-def test_a_broken_name_does_not_use_up_the_budget_that_would_mend_it() -> None:
+def test_a_broken_slot_does_not_block_the_update_that_would_repair_it() -> None:
     world = ToyWorld(watch=one_of_each_name)
     first, second = db(replicas=3), db("db:2", replicas=3)
     first.task.restart.condition = second.task.restart.condition = RESTART_CONDITION_NONE
@@ -259,13 +259,13 @@ def test_a_partition_keeps_updates_from_lower_ordinals_until_it_is_lowered() -> 
     assert world.images() == ["db:1", "db:1", "db:2", "db:2"]
     world.kill(next(task for task in world.running() if task.name == "db-0"))
     world.settle()
-    assert world.images() == ["db:1", "db:1", "db:2", "db:2"], "also what is made anew"
+    assert world.images() == ["db:1", "db:1", "db:2", "db:2"], "nor replacements"
     world.deploy(db("db:2", replicas=4))
     world.settle()
     assert world.images() == ["db:2"] * 4
 
 
-def test_an_update_that_fails_goes_back_and_only_one_name_was_ever_away() -> None:
+def test_a_failed_update_rolls_back_with_at_most_one_slot_unavailable() -> None:
     def watch(world: ToyWorld) -> None:
         one_of_each_name(world)
         away = [t.name for t in world.view.tasks if is_live(t) and not keeps_slot(t)]
@@ -297,7 +297,9 @@ def test_an_update_that_fails_goes_back_and_only_one_name_was_ever_away() -> Non
     ],
     ids=["start-first", "back start-first", "surge", "size", "first", "host", "long", "autoscale"],
 )
-def test_what_would_break_a_promise_is_refused_with_its_field(change: Any, field: str) -> None:
+def test_a_spec_that_would_break_a_guarantee_is_rejected_with_its_field(
+    change: Any, field: str
+) -> None:
     spec = db()
     change(spec)
     with pytest.raises(InvalidInput, match=field):
@@ -321,7 +323,7 @@ ACTS = st.lists(
 
 @given(acts=ACTS, parallel=st.booleans(), partition=st.integers(0, 2))
 @settings(max_examples=120, deadline=None, suppress_health_check=list(HealthCheck))
-def test_whatever_happens_each_name_runs_at_most_once_and_all_run_in_the_end(
+def test_each_name_runs_at_most_once_and_all_converge_after_random_events(
     acts: list[tuple[str, int]], parallel: bool, partition: int
 ) -> None:
     world = ToyWorld(node_count=3, watch=one_of_each_name)

@@ -50,12 +50,12 @@ def declare(world: ToyWorld, scope: VolumeScope.ValueType = VOLUME_SCOPE_SLOT, *
 
 
 def homes(world: ToyWorld) -> dict[str, str]:
-    """Return volume name -> its node, of those made for a slot."""
+    """Return the node of each slot volume, by volume name."""
     return {row.spec.name: row.node_ids[0] for row in world.view.volumes if row.service_id}
 
 
 def where_its_volume_is(world: ToyWorld) -> None:
-    """No task of a slot is ever on another node than its volume."""
+    """Assert that every live task is on the node of its pinned or slot volumes."""
     for task in world.view.tasks:
         for volume_id in task.volumes.values():
             row = world.view.volumes.find(volume_id)
@@ -85,7 +85,7 @@ def test_a_replacement_goes_where_the_volume_is_and_nowhere_else() -> None:
     assert {f"data-{task.name}": task.node_id for task in world.running()} == before
 
 
-def test_a_drained_node_s_slot_waits_for_it_and_says_what_for() -> None:
+def test_a_slot_on_a_drained_node_waits_and_records_its_volume() -> None:
     world = ToyWorld(watch=where_its_volume_is)
     declare(world)
     world.deploy(db())
@@ -103,7 +103,7 @@ def test_a_drained_node_s_slot_waits_for_it_and_says_what_for() -> None:
     assert sorted(task.name for task in world.running()) == ["db-0", "db-1", "db-2"]
 
 
-def test_a_silent_node_s_task_is_left_alone_for_nothing_could_take_its_place() -> None:
+def test_a_task_with_data_on_a_down_node_is_left_alone() -> None:
     world = ToyWorld(watch=where_its_volume_is)
     declare(world)
     world.deploy(db())
@@ -113,10 +113,10 @@ def test_a_silent_node_s_task_is_left_alone_for_nothing_could_take_its_place() -
     world.settle(60_000)
     world.revive(away.node_id)
     world.settle()
-    assert away.id in {task.id for task in world.running()}, "a short silence costs no restart"
+    assert away.id in {task.id for task in world.running()}, "a short outage causes no restart"
 
 
-def test_data_is_kept_when_slots_and_services_go_and_is_taken_up_again() -> None:
+def test_volumes_survive_scale_down_and_removal_and_are_reused() -> None:
     world = ToyWorld(watch=where_its_volume_is)
     declare(world)
     world.deploy(db())
@@ -137,7 +137,7 @@ def test_data_is_kept_when_slots_and_services_go_and_is_taken_up_again() -> None
 
 
 @pytest.mark.parametrize("field", ["when_scaled", "when_deleted"])
-def test_data_goes_only_when_its_volume_says_so(field: str) -> None:
+def test_a_volume_is_removed_only_by_its_retention_policy(field: str) -> None:
     world = ToyWorld()
     retention = {field: int(VOLUME_RETENTION_DELETE)}
     declare(world, VOLUME_SCOPE_SLOT, **retention)
@@ -164,7 +164,7 @@ def test_tasks_of_a_pinned_volume_run_together_wherever_the_first_was_placed() -
     assert nodes == set(world.view.volumes.get("v-data").node_ids)
 
 
-def test_a_name_that_two_services_come_to_is_not_shared() -> None:
+def test_two_services_do_not_share_a_volume_when_their_names_collide() -> None:
     world = ToyWorld()
     with world.change() as tx:
         for name in ("a", "a-b"):
@@ -180,7 +180,7 @@ def test_a_name_that_two_services_come_to_is_not_shared() -> None:
     assert world.running("s2") == []
 
 
-def test_a_volume_of_each_node_keeps_nobody_anywhere() -> None:
+def test_a_node_scoped_volume_does_not_restrict_placement() -> None:
     world = ToyWorld()
     declare(world, VOLUME_SCOPE_NODE)
     world.deploy(service_spec("web", replicas=3, task=with_data()))
@@ -197,9 +197,9 @@ def test_a_volume_of_each_node_keeps_nobody_anywhere() -> None:
         (Volume(id="v", node_ids=["n9"]), set(), None, ()),
         (Volume(id="v", service_id="s1", slot=9, node_ids=["n1"]), {"n1"}, service(), ()),
     ],
-    ids=["its node is asked", "its node is gone", "was nowhere", "kept", "kept beyond its slot"],
+    ids=["removal pending", "its node is gone", "was nowhere", "kept", "kept beyond its slot"],
 )
-def test_a_volume_goes_when_its_nodes_have_let_go(
+def test_a_volume_is_deleted_once_its_nodes_have_removed_it(
     volume: Volume, nodes: set[str], owner: Service | None, what: tuple[str, ...]
 ) -> None:
     actions = decide(volume, nodes, owner, []).actions
@@ -218,7 +218,7 @@ def test_a_volume_goes_when_its_nodes_have_let_go(
     ],
     ids=["name", "scope", "options", "labels", "retention", "unknown retention"],
 )
-def test_a_volume_that_makes_no_sense_is_refused_with_its_field(
+def test_an_invalid_volume_is_rejected_with_its_field(
     change: dict[str, object], field: str
 ) -> None:
     with pytest.raises(InvalidInput, match=field):
@@ -236,7 +236,7 @@ ACTS = st.lists(
 
 @given(acts=ACTS, parallel=st.booleans())
 @settings(max_examples=80, deadline=None, suppress_health_check=list(HealthCheck))
-def test_whatever_happens_a_slot_is_where_its_volume_is_and_runs_there_in_the_end(
+def test_slots_stay_with_their_volumes_and_converge_after_random_events(
     acts: list[tuple[str, int]], parallel: bool
 ) -> None:
     world = ToyWorld(node_count=3, watch=where_its_volume_is)
@@ -254,7 +254,7 @@ def test_whatever_happens_a_slot_is_where_its_volume_is_and_runs_there_in_the_en
     world.settle()
     running = [t for t in world.view.tasks if t.status.state == TASK_STATE_RUNNING]
     assert sorted(t.slot for t in running) == list(range(1, spec.stateful.replicas + 1))
-    assert first.items() <= homes(world).items(), "no volume ever moved or went"
+    assert first.items() <= homes(world).items(), "no volume ever moved or was deleted"
 
 
 def _do(world: ToyWorld, spec: ServiceSpec, act: str, value: int) -> None:

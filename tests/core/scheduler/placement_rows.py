@@ -1,4 +1,7 @@
-"""Rows for the tests of placement: what a test does not name is as harmless as can be."""
+"""Builders of nodes, tasks, services and networks for scheduler and allocator tests.
+
+The defaults have no effect on placement.
+"""
 
 from __future__ import annotations
 

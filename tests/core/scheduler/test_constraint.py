@@ -70,7 +70,7 @@ THE_NODE.description.engine_labels["gpu"] = "a100"
         ("node.ip =~ 10[.].*", True),
     ],
 )
-def test_a_constraint_is_held_against_what_the_node_is(expression: str, holds: bool) -> None:
+def test_a_constraint_is_evaluated_against_the_node(expression: str, holds: bool) -> None:
     assert matches([expression], THE_NODE) is holds
 
 
@@ -83,23 +83,23 @@ def test_all_constraints_must_hold() -> None:
 @pytest.mark.parametrize(
     ("expression", "expected"),
     [
-        ("", "at character 1, where it has the end, expected KEY==VALUE"),
-        ("node.id", "at character 8, where it has the end, expected ==, !=, in (...)"),
-        ("node.id=n1", "at character 8, where it has '=n1', expected =="),
-        ("node.id==", "at character 8, where it has '==', expected =="),
-        ("==n1", "at character 1, where it has '==n1', expected KEY==VALUE"),
+        ("", "at character 1: found the end, expected KEY==VALUE"),
+        ("node.id", "at character 8: found the end, expected ==, !=, in (...)"),
+        ("node.id=n1", "at character 8: found '=n1', expected =="),
+        ("node.id==", "at character 8: found '==', expected =="),
+        ("==n1", "at character 1: found '==n1', expected KEY==VALUE"),
         ("node.id===n1", "at character 8"),
         ("node.id ! = n1", "at character 9"),
-        ("node.id in n1", "at character 9, where it has 'in n1'"),
-        ("node.id in (a, b", "at character 17, where it has the end, expected a ')'"),
-        ("node.id in (a,, b)", "at character 15, where it has ', b)', expected values between"),
+        ("node.id in n1", "at character 9: found 'in n1'"),
+        ("node.id in (a, b", "at character 17: found the end, expected a ')'"),
+        ("node.id in (a,, b)", "at character 15: found ', b)', expected comma-separated"),
         ("node.id in ()", "at character 13"),
         ("node.id exists really", "at character 9"),
         ("node.labels.x >= 3", "at character 15"),
-        ("node.labels.x > many", "at character 17, where it has 'many', expected a number after >"),
+        ("node.labels.x > many", "at character 17: found 'many', expected a number after >"),
         ("node.labels.x > 1e3", "expected a number after >"),
-        ("node.ip == 10.1", "at character 12, where it has '10.1', expected addresses or subnets"),
-        ("node.labels.x =~ (a+)+", "can be read in too many ways"),
+        ("node.ip == 10.1", "at character 12: found '10.1', expected addresses or subnets"),
+        ("node.labels.x =~ (a+)+", "needs too much backtracking"),
         ("node.role in (boss)", "expected the role manager or worker"),
         ("node.role exists", "expected the role manager or worker"),
         ("node.name==n1", "expected one of node.id"),
@@ -108,7 +108,7 @@ def test_all_constraints_must_hold() -> None:
         ("node.role==boss", "expected the role manager or worker"),
     ],
 )
-def test_what_is_not_a_constraint_is_refused_with_what_was_expected(
+def test_an_invalid_constraint_is_rejected_with_what_was_expected(
     expression: str, expected: str
 ) -> None:
     with pytest.raises(InvalidInput, match="expected") as refused:
@@ -122,7 +122,7 @@ def test_what_is_not_a_constraint_is_refused_with_what_was_expected(
     operator=st.sampled_from(["==", "!=", ">", "<"]),
     value=st.from_regex(r"[a-z0-9]([ =!a-z0-9]{0,10}[a-z0-9])?", fullmatch=True),
 )
-def test_a_constraint_reads_back_as_it_was_written(key: str, operator: str, value: str) -> None:
+def test_a_constraint_round_trips(key: str, operator: str, value: str) -> None:
     value = str(len(value)) if operator in "<>" else value
     written = f"{key}{operator}{value}"
     assert is_key(key)
@@ -142,7 +142,7 @@ def test_not_equal_is_the_opposite_of_equal(value: str, has: str) -> None:
 
 
 @given(text=st.text(alphabet="node.idlabs =!<>~(),ntexi[]|*+?\\", max_size=30))
-def test_whatever_people_write_is_read_or_refused(text: str) -> None:
+def test_any_input_is_parsed_or_rejected(text: str) -> None:
     written = f"node.labels.x{text}"
     try:
         constraint = parse(written)

@@ -34,9 +34,9 @@ def ask(name: str, waiting: Task, on: Node, *others: Task) -> tuple[Filter, bool
     one, here = NAMED[name], tallies[on.id]
     assert one.asked(need)
     assert one.wish(need)
-    passes, helps = one.passes(need, here), one.help(need, here)
-    assert passes or helps
-    return one, passes, one.sentence(need, here), helps
+    passes, remedy = one.passes(need, here), one.help(need, here)
+    assert passes or remedy
+    return one, passes, one.sentence(need, here), remedy
 
 
 def without_engine(row: Node) -> Node:
@@ -50,17 +50,17 @@ def without_engine(row: Node) -> Node:
         (node("a"), True, "is ready and active"),
         (node("a", availability=AVAILABILITY_UNSPECIFIED), True, "is ready and active"),
         (node("a", state=NODE_STATE_DOWN), False, "is down: its heartbeats have stopped"),
-        (node("a", state=NODE_STATE_UNKNOWN), False, "has not been heard of"),
-        (without_engine(node("a")), False, "takes nothing now: the engine does not answer"),
+        (node("a", state=NODE_STATE_UNKNOWN), False, "has not connected"),
+        (without_engine(node("a")), False, "is unavailable: the engine does not answer"),
         (node("a", availability=AVAILABILITY_PAUSE), False, "is paused"),
         (node("a", availability=AVAILABILITY_DRAIN), False, "is drained"),
     ],
     ids=["ready", "unset", "down", "unknown", "no engine", "paused", "drained"],
 )
-def test_only_a_ready_and_active_node_takes_tasks(on: Node, passes: bool, sentence: str) -> None:
-    _, passed, said, _ = ask("ready", task("t"), on)
+def test_only_a_ready_and_active_node_passes(on: Node, passes: bool, sentence: str) -> None:
+    _, passed, message, _ = ask("ready", task("t"), on)
     assert passed is passes
-    assert said.startswith(sentence)
+    assert message.startswith(sentence)
 
 
 @pytest.mark.parametrize(
@@ -109,17 +109,17 @@ def test_only_a_ready_and_active_node_takes_tasks(on: Node, passes: bool, senten
 def test_resources_are_reserved_until_a_task_has_ended(
     waiting: Task, others: list[Task], passes: bool, sentence: str
 ) -> None:
-    _, passed, said, _ = ask("resources", waiting, node("a"), *others)
-    assert (passed, said) == (passes, sentence)
+    _, passed, message, _ = ask("resources", waiting, node("a"), *others)
+    assert (passed, message) == (passes, sentence)
 
 
-def test_help_on_resources_tells_what_is_too_much_from_what_is_taken() -> None:
+def test_the_remedy_distinguishes_total_capacity_from_free_capacity() -> None:
     waiting = task("t", cpus=3, memory_bytes=9 * GIB)
     other = task("o", on="a", state=RUNNING, cpus=2)
-    *_, helps = ask("resources", waiting, node("a"), other)
-    assert helps == (
-        "reserve at most 8 GiB of memory, all that host-a has; "
-        "make room for 3.0 cpus on host-a, or reserve less"
+    *_, remedy = ask("resources", waiting, node("a"), other)
+    assert remedy == (
+        "reserve at most 8 GiB of memory, the capacity of host-a; "
+        "free up 3.0 cpus on host-a, or reserve less"
     )
 
 
@@ -127,7 +127,7 @@ GPUS = node("a", generic={"gpu": 2})
 
 
 @pytest.mark.parametrize(
-    ("waiting", "on", "others", "sentence", "helps"),
+    ("waiting", "on", "others", "sentence", "remedy"),
     [
         (task("t", generic={"gpu": 2}), GPUS, [], "needs 2 gpu; 2 of 2 are free", ""),
         (
@@ -135,7 +135,7 @@ GPUS = node("a", generic={"gpu": 2})
             GPUS,
             [task("o", on="a", state=RUNNING, generic={"gpu": 1})],
             "needs 2 gpu; 1 of 2 are free",
-            "make room for 2 gpu on host-a, or reserve less",
+            "free up 2 gpu on host-a, or reserve less",
         ),
         (
             task("t", generic={"gpu": 2}),
@@ -166,7 +166,7 @@ GPUS = node("a", generic={"gpu": 2})
             GPUS,
             [task("o", on="a", state=RUNNING, gpus=-1)],
             "needs 1 gpu; 0 of 2 are free",
-            "make room for 1 gpu on host-a, or reserve less",
+            "free up 1 gpu on host-a, or reserve less",
         ),
         (task("t", gpus=-1), GPUS, [], "needs all gpu; 2 of 2 are free", ""),
         (
@@ -174,7 +174,7 @@ GPUS = node("a", generic={"gpu": 2})
             GPUS,
             [task("o", on="a", state=RUNNING, gpus=1)],
             "needs all gpu; 1 of 2 are free",
-            "make room for all gpu on host-a, or reserve less",
+            "free up all gpu on host-a, or reserve less",
         ),
         (
             task("t", gpus=-1),
@@ -186,27 +186,27 @@ GPUS = node("a", generic={"gpu": 2})
     ],
     ids=[
         *("fits", "too-few", "ended", "never", "another-kind"),
-        *("requested", "said-twice", "all-taken", "all", "not-all", "all-of-none"),
+        *("requested", "requested-twice", "all-taken", "all", "not-all", "all-of-none"),
     ],
 )
 def test_generic_resources_are_counted(
-    waiting: Task, on: Node, others: list[Task], sentence: str, helps: str
+    waiting: Task, on: Node, others: list[Task], sentence: str, remedy: str
 ) -> None:
-    _, passed, said, told = ask("generic-resources", waiting, on, *others)
-    assert (passed, said) == (not helps, sentence)
-    assert passed or told == helps
+    _, passed, message, suggested = ask("generic-resources", waiting, on, *others)
+    assert (passed, message) == (not remedy, sentence)
+    assert passed or suggested == remedy
 
 
-def test_an_unmet_constraint_says_what_the_node_has_and_how_to_label_it() -> None:
+def test_an_unmet_constraint_shows_the_nodes_value_and_how_to_label_it() -> None:
     waiting = task("t", placement=Placement(constraints=["node.labels.disk==ssd"]))
-    _, passed, said, helps = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
+    _, passed, message, remedy = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
     assert not passed
-    assert said == "needs node.labels.disk==ssd; node.labels.disk is hdd"
-    assert helps == "swarmpy node update --label disk=ssd host-a"
+    assert message == "needs node.labels.disk==ssd; node.labels.disk is hdd"
+    assert remedy == "swarmpy node update --label disk=ssd host-a"
 
 
 @pytest.mark.parametrize(
-    ("constraints", "helps"),
+    ("constraints", "remedy"),
     [
         (["node.labels.disk!=hdd"], "swarmpy node update --label-rm disk host-a"),
         (["node.labels.disk in (ssd, nvme)"], "swarmpy node update --label disk=ssd host-a"),
@@ -223,21 +223,21 @@ def test_an_unmet_constraint_says_what_the_node_has_and_how_to_label_it() -> Non
     ],
 )
 def test_each_kind_of_constraint_has_an_edit_that_would_help(
-    constraints: list[str], helps: str
+    constraints: list[str], remedy: str
 ) -> None:
     waiting = task("t", placement=Placement(constraints=constraints))
-    _, passed, _, told = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
+    _, passed, _, suggested = ask("constraint", waiting, node("a", labels={"disk": "hdd"}))
     assert not passed
-    assert told == helps
+    assert suggested == remedy
 
 
-def test_a_taint_that_is_not_tolerated_is_named_and_how_to_take_it_off() -> None:
+def test_an_untolerated_taint_is_named_with_the_command_to_remove_it() -> None:
     on = node("a")
     assert ask("taint", task("t"), on)[1:3] == (True, "has no taints")
     on.spec.taints.add(key="use", value="db", effect=TAINT_EFFECT_NO_SCHEDULE)
-    _, passed, said, helps = ask("taint", task("t"), on)
-    assert (passed, said) == (False, "does not tolerate use=db:no-schedule")
-    assert helps == "swarmpy node update --taint-rm use host-a, or let the service tolerate it"
+    _, passed, message, remedy = ask("taint", task("t"), on)
+    assert (passed, message) == (False, "does not tolerate use=db:no-schedule")
+    assert remedy == "swarmpy node update --taint-rm use host-a, or add a toleration to the service"
     waiting = task("t", placement=Placement(tolerations=[Toleration(key="use", value="db")]))
     assert ask("taint", waiting, on)[1:3] == (True, "tolerates use=db:no-schedule")
 
@@ -254,9 +254,9 @@ def test_a_taint_that_is_not_tolerated_is_named_and_how_to_take_it_off() -> None
 )
 def test_a_node_suits_any_one_of_the_platforms(platforms: list[Platform], passes: bool) -> None:
     waiting = task("t", placement=Placement(platforms=platforms))
-    _, passed, said, _ = ask("platform", waiting, node("a"))
+    _, passed, message, _ = ask("platform", waiting, node("a"))
     assert passed is passes
-    assert said.endswith("it is linux/amd64")
+    assert message.endswith("it is linux/amd64")
 
 
 def test_max_replicas_counts_wanted_tasks_of_the_service_only() -> None:
@@ -267,24 +267,24 @@ def test_max_replicas_counts_wanted_tasks_of_the_service_only() -> None:
         task("3", on="a", state=RUNNING, service="other"),
     ]
     assert ask("max-replicas", waiting, node("a"), *here)[1]
-    _, passed, said, _ = ask(
+    _, passed, message, _ = ask(
         "max-replicas", waiting, node("a"), *here, task("4", on="a", state=RUNNING)
     )
     assert not passed
-    assert said == "allows 2 tasks of the service on one node; 2 are here"
+    assert message == "allows 2 tasks of the service on one node; 2 are here"
 
 
 def test_a_host_port_in_use_names_its_owner() -> None:
     waiting = task("t", host_ports=[8080])
     other = task("o", service="proxy", on="a", state=RUNNING, host_ports=[8080])
     assert ask("host-ports", waiting, node("a"))[1]
-    _, passed, said, helps = ask("host-ports", waiting, node("a"), other)
+    _, passed, message, remedy = ask("host-ports", waiting, node("a"), other)
     assert not passed
-    assert said == "needs host port 8080/tcp free; 8080/tcp is used by proxy"
-    assert helps.startswith("move proxy off host-a")
+    assert message == "needs host port 8080/tcp free; 8080/tcp is used by proxy"
+    assert remedy.startswith("move proxy off host-a")
 
 
-def test_filters_that_a_task_asks_nothing_of_are_silent() -> None:
+def test_only_applicable_filters_run() -> None:
     need = Need.of(task("t")).among(Domains([], {}), [])
     asked = [one.name for one in FILTERS if one.asked(need)]
     assert asked == ["ready", "priority", "taint", "disk"]
@@ -294,14 +294,14 @@ def test_an_engine_has_the_drivers_that_logs_and_volumes_need() -> None:
     waiting, on = task("t"), node("a")
     waiting.spec.containers[0].log_driver = "journald"
     waiting.volume_drivers.append("vieux/sshfs:latest")
-    assert ask("plugins", waiting, on)[1], "an engine that does not say is not refused"
+    assert ask("plugins", waiting, on)[1], "an engine that reports no plugins passes"
     on.description.plugins.extend(["log/journald", "volume/local"])
-    _, passed, said, helps = ask("plugins", waiting, on)
+    _, passed, message, remedy = ask("plugins", waiting, on)
     assert not passed
-    assert said == (
+    assert message == (
         "needs log driver journald and volume driver vieux/sshfs; "
         "its engine has no volume driver vieux/sshfs"
     )
-    assert helps.startswith("install volume driver vieux/sshfs on ")
+    assert remedy.startswith("install volume driver vieux/sshfs on ")
     on.description.plugins.append("volume/vieux/sshfs")
     assert ask("plugins", waiting, on)[1]

@@ -59,7 +59,7 @@ def as_sums(tallies: dict[str, NodeTally]) -> dict[str, dict[str, Any]]:
 
 
 class Rows:
-    """What is stored, with a ledger that follows it."""
+    """Stored nodes and tasks, with a scheduler cache that receives their changes."""
 
     def __init__(self, nodes: Iterable[Node], tasks: Iterable[Task] = ()) -> None:
         self.nodes = {row.id: row for row in nodes}
@@ -95,7 +95,7 @@ def waiting(count: int, **fields: Any) -> list[Task]:
 # --- a decision that takes several transactions
 
 
-def test_a_decision_goes_on_where_its_transaction_was_full() -> None:
+def test_a_decision_continues_in_the_next_transaction() -> None:
     rows = Rows([node("a"), node("b")], waiting(2 * ACTIONS_AT_ONCE + 1))
     sizes = []
     while actions := decided(rows.ledger):
@@ -106,7 +106,7 @@ def test_a_decision_goes_on_where_its_transaction_was_full() -> None:
     assert sorted(on.tasks for on in tallies.values()) == [ACTIONS_AT_ONCE, ACTIONS_AT_ONCE + 1]
 
 
-def test_tasks_that_came_while_a_decision_went_on_are_looked_at_after_it() -> None:
+def test_tasks_that_arrive_during_a_decision_are_placed_after_it() -> None:
     rows = Rows([node("a")], waiting(ACTIONS_AT_ONCE))
     rows.commit(decided(rows.ledger))
     rows.put(task("late"))
@@ -115,7 +115,7 @@ def test_tasks_that_came_while_a_decision_went_on_are_looked_at_after_it() -> No
     assert decided(rows.ledger) == [AssignTask("late", "a")]
 
 
-def test_a_decision_begins_anew_when_a_node_has_changed() -> None:
+def test_a_decision_restarts_when_a_node_changes() -> None:
     rows = Rows([node("a"), node("b")], waiting(ACTIONS_AT_ONCE + 10))
     rows.commit(decided(rows.ledger))
     away = node("b")
@@ -124,14 +124,14 @@ def test_a_decision_begins_anew_when_a_node_has_changed() -> None:
     assert {action.node_id for action in decided(rows.ledger)} == {"a"}
 
 
-def test_a_task_that_is_no_longer_wanted_is_left_out_of_a_decision_that_goes_on() -> None:
+def test_a_stopped_task_is_dropped_from_an_unfinished_decision() -> None:
     rows = Rows([node("a")], waiting(ACTIONS_AT_ONCE + 2))
     rows.commit(decided(rows.ledger))
     rows.put(changed(rows.tasks[f"t{ACTIONS_AT_ONCE}"], desired_state=TASK_STATE_SHUTDOWN))
     assert decided(rows.ledger) == [AssignTask(f"t{ACTIONS_AT_ONCE + 1}", "a")]
 
 
-def test_a_node_is_kept_for_a_nominated_task_for_as_long_as_that_waits() -> None:
+def test_a_node_is_reserved_while_its_nominated_task_is_pending() -> None:
     rows = Rows([node("a", cpus=4)], [task("first", cpus=1)])
     rows.commit(decided(rows.ledger))
     nominated = task("nominated", service="db", cpus=4)
@@ -143,10 +143,10 @@ def test_a_node_is_kept_for_a_nominated_task_for_as_long_as_that_waits() -> None
     assert decided(rows.ledger) == [AssignTask("second", "a")]
 
 
-# --- what is promised
+# --- assumed placements
 
 
-def test_what_a_dropped_transaction_promised_is_promised_again() -> None:
+def test_the_placements_of_a_dropped_transaction_are_made_again() -> None:
     rows = Rows([node("a", cpus=2)], waiting(3, cpus=1))
     first = decided(rows.ledger)
     again = decided(rows.ledger)
@@ -155,7 +155,7 @@ def test_what_a_dropped_transaction_promised_is_promised_again() -> None:
     assert as_sums(rows.ledger.tallies) == as_sums(rows.new_ledger().tallies)
 
 
-def test_what_was_promised_to_a_task_that_went_is_free() -> None:
+def test_capacity_assumed_for_a_deleted_task_is_released() -> None:
     rows = Rows([node("a", cpus=1)], waiting(2, cpus=1))
     assert AssignTask("t0", "a") in decided(rows.ledger)
     rows.drop("t0")
@@ -193,7 +193,7 @@ def tasks() -> st.SearchStrategy[Task]:
 
 
 def with_version(row: Task) -> Task:
-    """Tasks of one service and version are alike; those of "db" come first."""
+    """Derive the spec version from the spec, and give "db" tasks a higher priority."""
     row.spec.priority = int(row.service_id == "db")
     row.spec_version = crc32(row.spec.SerializeToString(deterministic=True))
     return row
@@ -241,12 +241,12 @@ def happen(rows: Rows, what: str, with_what: Any) -> None:
             node_id, cpus, state = with_what
             rows.put_node(node(node_id, cpus=cpus, generic={"gpu": 2}, state=state))
         case _:
-            pass  # it is about a task that is not there
+            pass  # the event refers to a task that does not exist
 
 
 @given(events())
 @settings(max_examples=300)
-def test_a_ledger_that_followed_every_change_is_one_made_anew(
+def test_an_incrementally_updated_cache_equals_a_rebuilt_one(
     happened: list[tuple[str, Any]],
 ) -> None:
     rows = Rows([node(one) for one in NODES])
@@ -264,16 +264,18 @@ def test_a_ledger_that_followed_every_change_is_one_made_anew(
 
 
 @given(events())
-def test_nothing_is_promised_twice_whatever_is_dropped(happened: list[tuple[str, Any]]) -> None:
+def test_no_node_is_overcommitted_when_transactions_are_dropped(
+    happened: list[tuple[str, Any]],
+) -> None:
     rows = Rows([node(one, cpus=2) for one in NODES])
     for what, with_what in happened:
         if what != "node":
             happen(rows, what, with_what)
         for on in tally(rows.nodes.values(), rows.tasks.values(), 0).values():
-            assert on.nano_cpus <= on.nano_cpus_in_all
+            assert on.nano_cpus <= on.total_nano_cpus
 
 
-def test_a_ledger_decides_as_placement_does() -> None:
+def test_the_cache_decides_the_same_as_place() -> None:
     rows = waiting(20, cpus=0.5)
     nodes = [node(one) for one in NODES]
     expected = list(place([row for row in rows if is_pending(row)], tally(nodes, (), 0)))

@@ -1,4 +1,4 @@
-"""Tasks run near to those of some services, away from those of others, and evenly over zones."""
+"""Affinity, anti-affinity and topology spread."""
 
 from __future__ import annotations
 
@@ -109,19 +109,21 @@ def where(actions: Iterable[Placed]) -> Counter[str]:
         "not-host", "not-zone", "not-labels", "not-nowhere",
     ],
 )  # fmt: skip
-def test_tasks_go_near_to_a_service_or_keep_away(placement: Placement, expected: set[str]) -> None:
+def test_required_affinity_and_anti_affinity_restrict_the_nodes(
+    placement: Placement, expected: set[str]
+) -> None:
     nodes = zoned("x", "x", "y", "")
     others = [on("b", "db"), on("c", "cache")]
     assert set(where(placed(group(8, placement), nodes, others))) == expected
 
 
-def test_what_is_being_stopped_attracts_and_keeps_away_nobody() -> None:
+def test_a_stopping_task_does_not_count_for_affinity() -> None:
     leaving = on("a", "db", desired=TASK_STATE_SHUTDOWN)
     assert not nodes_of(placed(group(1, near("db")), zoned("x"), [leaving]))
     assert nodes_of(placed(group(1, away("db")), zoned("x"), [leaving])) == ["a"]
 
 
-def test_tasks_that_are_apart_are_apart_from_each_other() -> None:
+def test_anti_affinity_is_symmetric() -> None:
     shy = on("a", "db", placement=away("web", ZONE))
     nodes = zoned("x", "x", "y")
     assert where(placed(group(3, Placement()), nodes, [shy])) == {"c": 3}
@@ -131,17 +133,17 @@ def test_tasks_that_are_apart_are_apart_from_each_other() -> None:
     assert set(nodes_of(actions)[1:]) == {"c"}, "also what the same decision places"
 
 
-def test_an_older_version_that_kept_itself_apart_is_not_in_the_way_of_the_new_one() -> None:
+def test_the_self_anti_affinity_of_an_older_version_does_not_block_the_new_one() -> None:
     old = on("a", "web", placement=away("web"))
     assert nodes_of(placed(group(1, Placement()), zoned("x"), [old])) == ["a"]
 
 
-def test_a_service_that_keeps_away_from_itself_has_one_task_for_each_value() -> None:
+def test_self_anti_affinity_allows_one_task_per_domain() -> None:
     nodes = zoned("x", "x", "y", "y", "")
     actions = placed(group(6, away("web", ZONE)), nodes)
     zone_of = {one.id: find_value(ZONE, one) or "" for one in nodes}
     zones = [zone_of[node_id] for node_id in nodes_of(actions)]
-    assert sorted(zones) == ["", "", "", "", "x", "y"], "a node without a zone is near to none"
+    assert sorted(zones) == ["", "", "", "", "x", "y"], "a node without a zone is in no domain"
     assert where(placed(group(6, away("web")), nodes)) == dict.fromkeys("abcde", 1)
 
 
@@ -152,7 +154,7 @@ def test_a_first_task_may_go_anywhere_and_the_others_follow_it() -> None:
     assert where(placed(group(4, near("web", ZONE), cpus=1), nodes, others)) == {"b": 2, "c": 2}
 
 
-def test_those_that_follow_are_placed_after_those_they_follow_whatever_their_order() -> None:
+def test_affinity_targets_are_placed_first_in_any_input_order() -> None:
     chain = [*group(2, near("db"), "web"), *group(1, near("cache"), "db")]
     chain += group(1, Placement(constraints=["node.id==b"]), "cache")
     actions = placed(chain, zoned("x", "x", "y"))
@@ -161,24 +163,24 @@ def test_those_that_follow_are_placed_after_those_they_follow_whatever_their_ord
     ]  # fmt: skip
 
 
-def test_those_that_wait_for_each_other_wait() -> None:
+def test_mutual_required_affinities_stay_pending() -> None:
     waiting = [*group(1, near("db"), "web"), *group(1, near("web"), "db")]
     actions = placed(waiting, zoned("x"))
     assert actions == [
         SetPendingReason(
             "web00",
-            "no node takes it; needs a task of db on its node.hostname (missing on 1 of 1); "
-            "nearest is host-a: run db there, or give the affinity a weight",
+            "no suitable node; needs a task of db on the same node.hostname (missing on 1 of 1); "
+            "closest match is host-a: run db there, or give the affinity a weight",
         ),
         SetPendingReason(
             "db00",
-            "no node takes it; needs a task of web on its node.hostname (missing on 1 of 1); "
-            "nearest is host-a: run web there, or give the affinity a weight",
+            "no suitable node; needs a task of web on the same node.hostname (missing on 1 of 1); "
+            "closest match is host-a: run web there, or give the affinity a weight",
         ),
     ]
 
 
-def test_a_global_task_follows_only_on_its_own_node() -> None:
+def test_a_global_task_checks_its_affinity_only_on_its_own_node() -> None:
     waiting = [
         task("ta", on="a", placement=near("db")),
         task("tb", on="b", placement=near("db")),
@@ -191,19 +193,19 @@ def test_a_global_task_follows_only_on_its_own_node() -> None:
 # --- preferred
 
 
-def test_a_preferred_neighbour_is_followed_while_there_is_room() -> None:
+def test_a_preferred_affinity_is_followed_while_there_is_capacity() -> None:
     nodes = zoned("x", "x", "y", cpus=2)
     waiting = group(5, near("db", ZONE, weight=1), cpus=1)
     assert where(placed(waiting, nodes, [on("a", "db")])) == {"a": 2, "b": 2, "c": 1}
 
 
-def test_a_neighbour_that_is_not_liked_is_avoided_while_there_is_room() -> None:
+def test_a_preferred_anti_affinity_is_followed_while_there_is_capacity() -> None:
     nodes = zoned("x", "y", "z", cpus=2)
     waiting = group(5, away("db", weight=1), cpus=1)
     assert where(placed(waiting, nodes, [on("a", "db")])) == {"b": 2, "c": 2, "a": 1}
 
 
-def test_the_heavier_wish_wins() -> None:
+def test_the_preference_with_the_higher_weight_wins() -> None:
     wishes = Placement(
         affinity=near("db", weight=40).affinity,
         anti_affinity=away("cache", ZONE, weight=60).anti_affinity,
@@ -212,14 +214,14 @@ def test_the_heavier_wish_wins() -> None:
     assert nodes_of(placed(group(1, wishes), zoned("x", "x", "y"), others)) == ["c"]
 
 
-def test_a_service_that_likes_its_own_gathers_and_one_that_does_not_scatters() -> None:
+def test_preferred_self_affinity_packs_and_self_anti_affinity_spreads() -> None:
     nodes = zoned("x", "x", "y", "y", "z")
     assert set(where(placed(group(6, near("web", ZONE, weight=5)), nodes))) == {"a", "b"}
     first_three = nodes_of(placed(group(6, away("web", ZONE, weight=5)), nodes))[:3]
     assert {find_value(ZONE, one) for one in nodes if one.id in first_three} == {"x", "y", "z"}
 
 
-# --- evenly
+# --- topology spread
 
 
 @pytest.mark.parametrize(
@@ -230,7 +232,7 @@ def test_a_service_that_likes_its_own_gathers_and_one_that_does_not_scatters() -
         (9, 9, {"x": 4, "y": 4, "z": 1}),
     ],
 )
-def test_no_zone_has_more_than_the_skew_beyond_the_lowest(
+def test_no_zone_exceeds_the_minimum_by_more_than_the_max_skew(
     most: int, count: int, expected: dict[str, int]
 ) -> None:
     nodes = [node("a", labels={"zone": "x"}, cpus=4), node("b", labels={"zone": "y"}, cpus=4)]
@@ -240,7 +242,7 @@ def test_no_zone_has_more_than_the_skew_beyond_the_lowest(
     assert Counter(zones[node_id] for node_id in nodes_of(actions)) == expected
 
 
-def test_a_skew_that_cannot_be_kept_is_kept_as_small_as_can_be_where_that_is_enough() -> None:
+def test_schedule_anyway_minimizes_the_skew() -> None:
     nodes = [node("a", labels={"zone": "x"}, cpus=9), node("b", labels={"zone": "y"}, cpus=1)]
     actions = placed(group(5, even(ZONE, anyway=True), cpus=1), nodes)
     assert where(actions) == {"a": 4, "b": 1}
@@ -261,7 +263,7 @@ def test_a_skew_over_hosts_is_kept_against_a_preference(anyway: bool) -> None:
     assert len(set(taken)) == 3
 
 
-def test_a_zone_without_a_node_that_suits_is_not_the_lowest() -> None:
+def test_a_zone_without_a_feasible_node_does_not_set_the_minimum() -> None:
     nodes = [*zoned("x", "y"), node("c", labels={"zone": "z"}, state=NODE_STATE_DOWN)]
     assert where(placed(group(6, even(ZONE)), nodes)) == {"a": 3, "b": 3}
 

@@ -90,7 +90,7 @@ def test_a_node_where_this_version_failed_five_times_comes_last(
     assert nodes_of(placed(waiting, [node("a"), node("b")], others, now_ms)) == [expected]
 
 
-def test_a_node_that_others_are_preferred_to_is_taken_when_they_are_full() -> None:
+def test_a_prefer_no_schedule_node_is_used_when_the_others_are_full() -> None:
     shy = node("a")
     shy.spec.taints.add(key="x", effect=TAINT_EFFECT_PREFER_NO_SCHEDULE)
     waiting = [task(f"t{i}", cpus=1) for i in range(6)]
@@ -115,7 +115,7 @@ def test_the_first_preference_matters_most() -> None:
     assert Counter(nodes_of(placed(waiting, nodes))) == {"a": 2, "b": 2, "c": 4}
 
 
-def test_a_full_zone_hands_on_to_the_next() -> None:
+def test_a_full_zone_overflows_into_the_next() -> None:
     nodes = [node("a", labels={"zone": "1"}, cpus=1), node("b", labels={"zone": "2"}, cpus=8)]
     spread = Placement(spread=["node.labels.zone"])
     waiting = [task(f"t{i}", placement=spread, cpus=1) for i in range(5)]
@@ -129,15 +129,15 @@ def test_services_of_one_task_do_not_all_begin_in_the_first_zone() -> None:
     assert Counter(nodes_of(placed(waiting, nodes))) == {"a": 3, "b": 3}
 
 
-def test_a_global_task_is_held_against_its_own_node_only() -> None:
+def test_a_global_task_is_checked_against_its_own_node_only() -> None:
     nodes = [node("a"), node("b", cpus=1)]
     waiting = [task("ta", on="a", cpus=2), task("tb", on="b", cpus=2), task("tc", on="c", cpus=2)]
     assert placed(waiting, nodes) == [
         AssignTask("ta", "a"),
         SetPendingReason(
             "tb",
-            "no node takes it; needs 2.0 cpus (missing on 1 of 1); "
-            "nearest is host-b: reserve at most 1.0 cpus, all that host-b has",
+            "no suitable node; needs 2.0 cpus (missing on 1 of 1); "
+            "closest match is host-b: reserve at most 1.0 cpus, the capacity of host-b",
         ),
         SetPendingReason("tc", "its node c is not in the swarm"),
     ]
@@ -149,10 +149,10 @@ def test_a_pending_reason_counts_what_is_missing_on_how_many_nodes() -> None:
     assert placed([waiting], nodes) == [
         SetPendingReason(
             "t",
-            "no node takes it; needs 2.0 cpus (missing on 2 of 3), "
+            "no suitable node; needs 2.0 cpus (missing on 2 of 3), "
             "a node that is ready and active (missing on 1 of 3), "
             "node.id!=a (missing on 1 of 3); "
-            "nearest is host-b: reserve at most 1.0 cpus, all that host-b has",
+            "closest match is host-b: reserve at most 1.0 cpus, the capacity of host-b",
         )
     ]
 
@@ -165,7 +165,7 @@ def test_a_reason_is_not_written_again_while_it_is_the_same() -> None:
     assert placed([waiting], [node("a")]) == []
 
 
-def test_without_nodes_the_reason_says_so() -> None:
+def test_the_reason_reports_a_swarm_without_nodes() -> None:
     assert placed([task("t")], []) == [SetPendingReason("t", "the swarm has no nodes")]
 
 
@@ -225,7 +225,7 @@ GROUPS = st.lists(
 
 
 @given(rows=NODES, groups=GROUPS, counts=st.lists(st.integers(1, 8), min_size=5, max_size=5))
-def test_no_node_is_promised_more_than_it_has_and_nobody_waits_for_what_is_free(
+def test_no_node_is_overcommitted_and_no_placeable_task_stays_pending(
     rows: list[Node], groups: list[dict[str, Any]], counts: list[int]
 ) -> None:
     for i, row in enumerate(rows):
@@ -251,11 +251,11 @@ def test_no_node_is_promised_more_than_it_has_and_nobody_waits_for_what_is_free(
     for action in actions:
         if isinstance(action, SetPendingReason):
             again = list(place([by_id[action.task_id]], tallies))
-            assert isinstance(again[0], SetPendingReason), "nobody waits for what is free"
+            assert isinstance(again[0], SetPendingReason), "a pending task fits nowhere"
 
 
 def gpus_wanted(row: Task) -> int:
-    """Return how many GPUs a task is to have, however it asks for them; -1 is all."""
+    """Return how many GPUs a task requests in either form; -1 means all."""
     requested = sum(one.count for one in row.spec.containers[0].device_requests)
     return -1 if requested < 0 else max(requested, row.spec.reservations.generic.get("gpu", 0))
 
@@ -269,7 +269,7 @@ def assert_kept_to(row: Node, here: list[Task]) -> None:
     assert sum(one.spec.reservations.memory_bytes for one in here) <= has.memory_bytes
     gpus = list(filter(None, map(gpus_wanted, here)))
     assert sum(gpus) <= has.generic.get("gpu", 0)
-    assert -1 not in gpus or (len(gpus) == 1 and has.generic["gpu"]), "all of them are one task's"
+    assert -1 not in gpus or (len(gpus) == 1 and has.generic["gpu"]), "one task has all GPUs"
     ports = [port.published for one in here for port in one.ports]
     assert len(ports) == len(set(ports))
     counts = Counter(one.service_id for one in here)

@@ -1,4 +1,4 @@
-"""Of the nodes that can take a task, the one that the service would rather have gets it."""
+"""Scoring of feasible nodes: binpack, spread and weighted node preferences."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_binpack_counts_tasks_where_nothing_is_reserved() -> None:
         (PLACEMENT_STRATEGY_BINPACK, PLACEMENT_STRATEGY_SPREAD, True),
     ],
 )
-def test_a_service_that_does_not_say_is_placed_as_the_cluster_does(
+def test_a_service_without_a_strategy_uses_the_cluster_default(
     of_service: PlacementStrategy.ValueType, of_cluster: PlacementStrategy.ValueType, packs: bool
 ) -> None:
     waiting = [task(f"t{i}", placement=Placement(strategy=of_service)) for i in range(2)]
@@ -84,7 +84,7 @@ def test_a_spread_over_zones_is_kept_by_binpack_which_packs_within_each() -> Non
 
 
 @pytest.mark.parametrize("key", ["node.hostname", "node.id", "node.platform.arch", "node.role"])
-def test_tasks_can_be_spread_over_what_a_node_is(key: str) -> None:
+def test_tasks_can_be_spread_over_node_attributes(key: str) -> None:
     nodes = [node("a"), node("b"), node("c")]
     nodes[2].description.platform.architecture = "arm64"
     nodes[2].role = NODE_ROLE_MANAGER
@@ -110,7 +110,7 @@ def test_weights_of_all_preferences_that_a_node_meets_are_added_up() -> None:
     assert nodes_of(placed([task("t", placement=wish)], nodes)) == ["b"]
 
 
-def test_a_node_where_the_version_fails_is_not_taken_for_being_preferred() -> None:
+def test_repeated_failures_outweigh_a_preference() -> None:
     failed = [task(f"f{i}", on="a", state=TASK_STATE_FAILED) for i in range(5)]
     nodes = [node("a", labels={"ssd": ""}), node("b")]
     assert nodes_of(placed([task("t", placement=preferring(ssd=100))], nodes, failed)) == ["b"]

@@ -1,4 +1,4 @@
-"""Taints keep tasks off, tolerations let them come, and no-execute makes them leave in time."""
+"""Taints block scheduling, tolerations allow it, and no-execute taints evict tasks."""
 
 from __future__ import annotations
 
@@ -55,9 +55,7 @@ def tainted(effect: TaintEffect.ValueType, node_id: str = "a") -> Node:
         (Toleration(key="use", value="db", stay_s=60), False),
     ],
 )
-def test_a_toleration_lets_tasks_come_where_it_covers_the_taint(
-    toleration: Toleration, covers: bool
-) -> None:
+def test_a_matching_toleration_allows_scheduling(toleration: Toleration, covers: bool) -> None:
     row = tainted(NO_EXECUTE)
     tolerated = tolerances(Placement(tolerations=[toleration]))
     assert (refusing(tolerated, row) == []) is covers
@@ -67,7 +65,7 @@ def test_a_toleration_lets_tasks_come_where_it_covers_the_taint(
 
 
 @pytest.mark.parametrize(
-    ("effect", "refuses", "is_unwelcome", "sends_away"),
+    ("effect", "refuses", "is_soft", "evicts"),
     [
         (NO_SCHEDULE, True, False, False),
         (PREFER, False, True, False),
@@ -75,16 +73,16 @@ def test_a_toleration_lets_tasks_come_where_it_covers_the_taint(
     ],
     ids=["no-schedule", "prefer-no-schedule", "no-execute"],
 )
-def test_each_effect_does_what_its_name_says(
-    effect: TaintEffect.ValueType, refuses: bool, is_unwelcome: bool, sends_away: bool
+def test_the_effects_block_discourage_or_evict(
+    effect: TaintEffect.ValueType, refuses: bool, is_soft: bool, evicts: bool
 ) -> None:
     row = tainted(effect)
     assert [shown(taint) for taint in refusing((), row)] == (
         [shown(row.spec.taints[0])] if refuses else []
     )
-    assert unwelcome((), row) == is_unwelcome
-    said = must_leave(builders.task_spec(), row, SINCE_MS)
-    assert said == ("has the taint use=db:no-execute" if sends_away else "")
+    assert unwelcome((), row) == is_soft
+    reason = must_leave(builders.task_spec(), row, SINCE_MS)
+    assert reason == ("has the taint use=db:no-execute" if evicts else "")
     any_of_it = tolerances(Placement(tolerations=[Toleration(operator=EXISTS)]))
     assert (refusing(any_of_it, row), unwelcome(any_of_it, row)) == ([], 0)
     assert leave_at_ms(any_of_it, row) is None
@@ -105,7 +103,7 @@ def test_a_task_stays_as_long_as_it_tolerates_the_taint(
     )
 
 
-def test_a_decision_says_when_the_next_task_must_leave() -> None:
+def test_a_decision_requeues_for_the_next_taint_eviction() -> None:
     spec = builders.task_spec()
     spec.placement.tolerations.add(key="use", operator=EXISTS, stay_s=60)
     web = builders.service(spec=builders.service_spec("web", replicas=1, task=spec))
@@ -116,8 +114,8 @@ def test_a_decision_says_when_the_next_task_must_leave() -> None:
     assert (before.actions, before.look_again_ms) == ((), SINCE_MS + 60_000)
     after = reconcile(web, [row], nodes, SINCE_MS + 60_000)
     assert len(pick(after, SetDesiredState)) == len(pick(after, CreateTask)) == 1
-    [told] = pick(after, Tell)
-    assert "which has the taint use=db:no-execute, are started elsewhere" in told.event.message
+    [action] = pick(after, Tell)
+    assert "node host-a has the taint use=db:no-execute" in action.event.message
     assert after.look_again_ms is None
 
 
@@ -165,7 +163,7 @@ TOLERATIONS = st.builds(
     tolerations=st.lists(TOLERATIONS, max_size=3),
     more=TOLERATIONS,
 )
-def test_who_may_come_may_stay_and_more_tolerations_never_do_harm(
+def test_an_admitted_task_is_not_evicted_and_more_tolerations_never_hurt(
     taints: list[Taint], tolerations: list[Toleration], more: Toleration
 ) -> None:
     row = node("a")

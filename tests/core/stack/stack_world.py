@@ -1,4 +1,4 @@
-"""A swarm to which stacks are deployed, without managers: rows, and what a plan makes of them."""
+"""An in-memory cluster state to which tests apply stack plans, without a manager."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SHOP = "id-shop"
 
 
 class World:
-    """The rows of a swarm, and what a plan makes of them."""
+    """A cluster's stored objects, updated by applying plans."""
 
     def __init__(self) -> None:
         self.services: dict[str, Service] = {}

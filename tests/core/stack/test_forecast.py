@@ -1,4 +1,4 @@
-"""A forecast is what the loops and the scheduler would do if all happened at once."""
+"""A forecast predicts what the orchestrators and the scheduler would do in a single step."""
 
 from __future__ import annotations
 
@@ -63,27 +63,27 @@ def swarm(
     ids=["new", "another image", "more, with a hole", "fewer", "more of another image"],
 )
 def test_tasks_are_counted(after: Service, held: list[int], counts: tuple[int, int, int]) -> None:
-    (told,) = forecast([after], swarm(running(service(), *held)))
-    assert (told.started, told.replaced, told.stopped) == counts
-    assert sum(told.nodes.values()) == told.started + told.replaced
-    assert not told.reason
+    (result,) = forecast([after], swarm(running(service(), *held)))
+    assert (result.started, result.replaced, result.stopped) == counts
+    assert sum(result.nodes.values()) == result.started + result.replaced
+    assert not result.reason
 
 
-def test_nothing_is_said_where_nothing_happens() -> None:
+def test_an_unchanged_service_has_no_forecast() -> None:
     assert forecast([service()], swarm(running(service(), 1, 2))) == []
 
 
 def test_new_tasks_go_where_the_scheduler_would_put_them() -> None:
-    (told,) = forecast([service(4)], swarm([]))
-    assert sorted(told.nodes.values()) == [2, 2]
+    (result,) = forecast([service(4)], swarm([]))
+    assert sorted(result.nodes.values()) == [2, 2]
 
 
-def test_who_would_wait_is_told_why() -> None:
+def test_unschedulable_tasks_have_a_reason() -> None:
     after = service(2)
     after.spec.task.placement.constraints.append("node.labels.disk == ssd")
-    (told,) = forecast([after], swarm([]))
-    assert not told.nodes
-    assert told.reason.endswith("nearest is n1: swarmpy node update --label disk=ssd n1")
+    (result,) = forecast([after], swarm([]))
+    assert not result.nodes
+    assert result.reason.endswith("closest match is n1: swarmpy node update --label disk=ssd n1")
 
 
 @pytest.mark.parametrize(
@@ -100,27 +100,27 @@ def test_who_would_wait_is_told_why() -> None:
 def test_new_tasks_go_where_their_volumes_can_be(
     volume: VolumeSpec, nodes: dict[str, int], reason: str
 ) -> None:
-    (told,) = forecast([with_data(3)], swarm([], [*plugged()], Volume(id="v1", spec=volume)))
-    assert dict(told.nodes) == nodes
-    assert reason in told.reason
-    assert bool(told.reason) == bool(reason)
+    (result,) = forecast([with_data(3)], swarm([], [*plugged()], Volume(id="v1", spec=volume)))
+    assert dict(result.nodes) == nodes
+    assert reason in result.reason
+    assert bool(result.reason) == bool(reason)
 
 
-def test_and_where_these_are() -> None:
+def test_new_tasks_go_to_the_node_of_their_bound_volume() -> None:
     pinned = Volume(id="v1", node_ids=["n2"], spec=VolumeSpec(scope=VOLUME_SCOPE_PINNED))
-    (told,) = forecast([with_data(3)], swarm([], None, pinned))
-    assert dict(told.nodes) == {"n2": 3}
+    (result,) = forecast([with_data(3)], swarm([], None, pinned))
+    assert dict(result.nodes) == {"n2": 3}
 
 
 def test_a_removed_service_stops_and_a_global_one_is_everywhere() -> None:
     gone = service()
     gone.removing = True
-    (told,) = forecast([gone], swarm(running(service(), 1, 2)))
-    assert (told.stopped, told.started) == (2, 0)
+    (result,) = forecast([gone], swarm(running(service(), 1, 2)))
+    assert (result.stopped, result.started) == (2, 0)
     everywhere = service()
     getattr(everywhere.spec, "global").CopyFrom(GlobalMode())
-    (told,) = forecast([everywhere], swarm([]))
-    assert (told.started, len(told.nodes)) == (2, 2)
+    (result,) = forecast([everywhere], swarm([]))
+    assert (result.started, len(result.nodes)) == (2, 2)
 
 
 def test_a_global_task_on_a_node_that_is_down_stays_as_it_is() -> None:
@@ -130,5 +130,5 @@ def test_a_global_task_on_a_node_that_is_down_stays_as_it_is() -> None:
         getattr(row.spec, "global").SetInParent()
     tasks = [new_task(before, node_id=node.id) for node in nodes]
     assert forecast([before], swarm(tasks, nodes)) == []
-    (told,) = forecast([after], swarm(tasks, nodes))
-    assert (told.started, told.replaced, told.stopped) == (0, 1, 0)
+    (result,) = forecast([after], swarm(tasks, nodes))
+    assert (result.started, result.replaced, result.stopped) == (0, 1, 0)

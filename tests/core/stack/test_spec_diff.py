@@ -35,7 +35,7 @@ def test_each_field_that_differs_is_named() -> None:
     }
 
 
-def test_items_are_told_apart_by_what_they_are_called() -> None:
+def test_list_items_are_matched_by_name() -> None:
     before = web(mounts=[Mount(target="/a"), Mount(target="/b", source="x")])
     after = web(mounts=[Mount(target="/b", source="y"), Mount(target="/c")])
     assert told(before, after) == {
@@ -45,7 +45,7 @@ def test_items_are_told_apart_by_what_they_are_called() -> None:
     }
 
 
-def test_ids_are_said_as_names_and_enums_as_words() -> None:
+def test_ids_and_enums_are_shown_as_names() -> None:
     before, after = ServiceSpec(), ServiceSpec()
     after.task.networks.append(NetworkAttachment(network="n1"))
     after.update.CopyFrom(UpdateConfig(failure_action=FAILURE_ACTION_ROLLBACK))
@@ -58,7 +58,7 @@ def test_ids_are_said_as_names_and_enums_as_words() -> None:
     }
 
 
-def test_what_is_no_longer_said_and_what_is_long() -> None:
+def test_cleared_fields_are_shown_and_long_values_truncated() -> None:
     before = web(image="x" * 1000)
     before.task.restart.CopyFrom(RestartPolicy(max_attempts=3))
     fields = told(before, web())

@@ -14,7 +14,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
 from tests.core.stack.stack_world import EMPTY, SHOP, World, external, shop
 
 
-def test_a_first_deploy_makes_everything_and_fills_in_the_references() -> None:
+def test_a_first_deploy_creates_everything_and_resolves_references() -> None:
     world = World()
     assert world.deploy(shop(conf=b"1", key=b"s")) == {
         "network back": "created",
@@ -52,7 +52,7 @@ def test_new_data_is_a_new_revision_and_rolls_the_service() -> None:
     assert old in world.configs, "a rollback needs it"
 
 
-def test_a_revision_goes_when_neither_the_present_nor_the_previous_spec_means_it() -> None:
+def test_a_version_is_deleted_when_neither_the_current_nor_the_previous_spec_uses_it() -> None:
     world = World()
     for data in (b"1", b"2", b"3"):
         world.deploy(shop(conf=data))
@@ -80,7 +80,7 @@ def test_going_back_to_old_data_is_another_version() -> None:
     first = world.ids()
     world.deploy(shop(conf=b"2"))
     assert world.deploy(shop(conf=b"1"))["config conf"] == "updated"
-    assert world.ids() != first, "the newest version is what the manifest says"
+    assert world.ids() != first, "the newest version matches the manifest"
 
 
 def test_a_service_that_left_the_manifest_is_removed_and_its_network_after_it() -> None:
@@ -136,7 +136,7 @@ def test_a_config_that_left_the_manifest_is_not_found_by_a_service_that_stayed()
     world.deploy(shop(conf=b"1"))
     spec = shop(conf=b"1")
     del spec.configs[:]
-    with pytest.raises(NotFound, match="no config is named 'conf'"):
+    with pytest.raises(NotFound, match="config 'conf' not found"):
         world.plan(spec)
 
 
@@ -176,7 +176,7 @@ MANIFESTS = st.builds(
 
 
 @given(st.lists(MANIFESTS, min_size=1, max_size=6))
-def test_after_a_deploy_the_swarm_holds_what_the_manifest_says(specs: list[StackSpec]) -> None:
+def test_after_a_deploy_the_state_matches_the_manifest(specs: list[StackSpec]) -> None:
     world = World()
     for spec in specs:
         before = world.plan(spec)

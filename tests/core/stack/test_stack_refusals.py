@@ -104,10 +104,10 @@ def with_a_circle_through_another_stack(world: World) -> StackSpec:
 @pytest.mark.parametrize(
     ("prepare", "error", "message"),
     [
-        (with_foreign_network, AlreadyExists, "a network named 'back' exists already"),
-        (with_foreign_service, AlreadyExists, "a service named 'web' exists already"),
-        (with_foreign_config, AlreadyExists, "a config named 'conf' exists already"),
-        (with_foreign_secret, AlreadyExists, "a secret named 'key' exists already"),
+        (with_foreign_network, AlreadyExists, "network 'back' already exists outside this stack"),
+        (with_foreign_service, AlreadyExists, "service 'web' already exists outside this stack"),
+        (with_foreign_config, AlreadyExists, "config 'conf' already exists outside this stack"),
+        (with_foreign_secret, AlreadyExists, "secret 'key' already exists outside this stack"),
         (with_another_subnet, Clash, "network 'back' cannot change its subnet from ''"),
         (with_a_taken_subnet, Clash, "overlaps with 10.1.0.0/16 of network 'wan'"),
         (with_the_subnet_of_a_node, Clash, "10.1.2.0/24, but node host-a has 10.1.0.0/20 at eth0"),
@@ -116,13 +116,13 @@ def with_a_circle_through_another_stack(world: World) -> StackSpec:
         (with_a_network_in_use, InUse, "network 'back' is used by service 'guest'"),
         (with_an_unknown_dependency, NotFound, "'web' depends on 'db'"),
         (with_a_cron_job_that_waits_for_nobody, NotFound, "'backup' depends on 'bd'"),
-        (with_a_circle_through_another_stack, InvalidInput, "in a circle: "),
-        (lambda _: external("wan"), NotFound, "no network is named 'wan'"),
-        (lambda _: external("", config="ca"), NotFound, "no config is named 'ca'"),
+        (with_a_circle_through_another_stack, InvalidInput, "dependency cycle: "),
+        (lambda _: external("wan"), NotFound, "network 'wan' not found"),
+        (lambda _: external("", config="ca"), NotFound, "config 'ca' not found"),
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )
-def test_what_stands_in_the_way_is_named(
+def test_a_conflict_is_rejected_with_its_cause(
     prepare: Callable[[World], StackSpec], error: type[SwarmPyError], message: str
 ) -> None:
     world = World()

@@ -15,7 +15,7 @@ Present = dict[str, list[Rule]]
 
 
 def manifest(table: str, **labels: str) -> StackSpec:
-    """Return a stack with one rule for each name."""
+    """Return a stack with one object for each name."""
     spec = StackSpec(name="shop")
     for name, label in labels.items():
         getattr(spec, table).add(name=name, labels={"is": label})
@@ -31,7 +31,7 @@ def row(table: str, name: str, stack_id: str) -> Rule:
 
 
 @pytest.mark.parametrize("table", KINDS)
-def test_rules_are_made_changed_in_place_and_removed(table: str) -> None:
+def test_objects_are_created_updated_in_place_and_removed(table: str) -> None:
     present = {table: [row(table, name, "s") for name in ("same", "other", "gone")]}
     spec = manifest(table, same="old", other="new", fresh="new")
     ids = count()
@@ -50,11 +50,13 @@ def test_rules_are_made_changed_in_place_and_removed(table: str) -> None:
 @pytest.mark.parametrize("table", KINDS)
 def test_a_name_of_another_stack_is_refused(table: str) -> None:
     present = {table: [row(table, "web", "another")]}
-    with pytest.raises(AlreadyExists, match=f"a {NOUNS[table]} named 'web' exists already"):
+    with pytest.raises(
+        AlreadyExists, match=f"{NOUNS[table]} 'web' already exists outside this stack"
+    ):
         plan_rules(manifest(table, web="new"), present, "s", lambda: "id", all_leave)
 
 
-def test_rules_of_other_stacks_are_left_alone() -> None:
+def test_objects_of_other_stacks_are_left_alone() -> None:
     present = {table: [row(table, "web", "another")] for table in KINDS}
     plan = plan_rules(StackSpec(name="shop"), present, "s", lambda: "id", all_leave)
     assert not any((plan.create, plan.update, plan.delete, plan.changes))

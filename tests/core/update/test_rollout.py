@@ -1,4 +1,4 @@
-"""Updates: batches that are proven before the next, and a way back that costs nothing."""
+"""Rolling updates in batches, failure actions and rollbacks."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ MONITOR_MS = 1000
 def deployed(
     replicas: int | None = 3, *, fates: dict[str, Fate] | None = None, **update: object
 ) -> tuple[ToyWorld, ServiceSpec]:
-    """Return a world where web:1 runs, and the spec that asks for web:2."""
+    """Return a cluster in which web:1 is running, and the spec for web:2."""
     world = ToyWorld(fates=fates or {})
     spec = service_spec("web", replicas=replicas, task=task_spec("web:1"))
     spec.update.CopyFrom(UpdateConfig(**{"parallelism": 1, **update}))  # type: ignore[arg-type]
@@ -51,7 +51,7 @@ def deployed(
 
 
 class Lowest:
-    """Remembers the fewest tasks that ran at any time."""
+    """Records the minimum number of running tasks."""
 
     def __init__(self) -> None:
         self.running = 1_000
@@ -65,7 +65,7 @@ class Lowest:
     [(6, 2, 3), (5, 2, 3), (3, 3, 1), (1, 1, 1)],
     ids=["pairs", "an odd one out", "all at once", "one"],
 )
-def test_a_stop_first_update_takes_no_longer_than_stops_and_proofs(
+def test_a_stop_first_update_takes_only_the_stop_and_monitor_time(
     replicas: int, parallelism: int, batches: int
 ) -> None:
     world, spec = deployed(replicas, parallelism=parallelism)
@@ -103,12 +103,11 @@ def test_the_old_task_has_ended_before_the_new_one_starts() -> None:
     assert new.status.started_at_ms == ended, "and starts at once when the old one has ended"
 
 
-def test_an_agent_that_never_tells_of_the_end_delays_the_start_but_not_for_ever() -> None:
+def test_an_unresponsive_agent_delays_the_start_only_until_the_deadline() -> None:
     world, spec = deployed(1)
     with world.node(world.running()[0].node_id) as row:
-        row.status.state = (
-            NODE_STATE_UNKNOWN  # its agent is connected to nobody; it may well be alive
-        )
+        # Its agent has no session, but may still be alive.
+        row.status.state = NODE_STATE_UNKNOWN
     world.deploy(spec)
     world.settle(69_000)
     assert not world.running()
@@ -116,7 +115,7 @@ def test_an_agent_that_never_tells_of_the_end_delays_the_start_but_not_for_ever(
     assert world.images() == ["web:2"]
 
 
-def test_a_start_first_update_stops_nothing_before_the_new_task_has_proven_itself() -> None:
+def test_a_start_first_update_stops_nothing_before_the_new_task_is_stable() -> None:
     world, spec = deployed(3, order=UPDATE_ORDER_START_FIRST)
     world.watch = lowest = Lowest()
     world.deploy(spec)
@@ -128,7 +127,7 @@ def test_a_start_first_update_stops_nothing_before_the_new_task_has_proven_itsel
     assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
 
 
-def test_the_delay_lies_between_batches() -> None:
+def test_the_delay_applies_between_batches() -> None:
     world, spec = deployed(2, delay_s=30)
     world.deploy(spec)
     world.settle(STOP_MS + MONITOR_MS + 29_999)
@@ -144,12 +143,14 @@ FAILING = [
 
 
 @pytest.mark.parametrize(
-    ("replicas", "monitor_s", "fate", "lost"), [f[:4] for f in FAILING], ids=[f[4] for f in FAILING]
+    ("replicas", "monitor_s", "behavior", "lost"),
+    [f[:4] for f in FAILING],
+    ids=[f[4] for f in FAILING],
 )
 def test_a_bad_version_takes_no_more_than_one_batch_before_the_pause(
-    replicas: int, monitor_s: float, fate: Fate, lost: int
+    replicas: int, monitor_s: float, behavior: Fate, lost: int
 ) -> None:
-    world, spec = deployed(replicas, monitor_s=monitor_s, fates={"web:2": fate})
+    world, spec = deployed(replicas, monitor_s=monitor_s, fates={"web:2": behavior})
     world.deploy(spec)
     world.settle(60_000)
     rollout = world.service().rollout
@@ -217,7 +218,7 @@ def test_a_rollback_that_fails_pauses() -> None:
     assert world.service().spec.task.containers[0].image == "web:1"
 
 
-def test_without_a_spec_before_there_is_nothing_to_turn_back_to() -> None:
+def test_without_a_known_good_revision_the_update_pauses() -> None:
     world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:2": exits(0)})
     world.deploy(spec)
     with world.change() as tx, tx.services.edit("s1") as row:
@@ -235,7 +236,7 @@ def test_without_a_spec_before_there_is_nothing_to_turn_back_to() -> None:
     ],
     ids=["continue", "all may fail", "more fail than may"],
 )
-def test_failures_that_are_put_up_with_do_not_stop_an_update(
+def test_tolerated_failures_do_not_stop_an_update(
     update: dict[str, object], state: RolloutState.ValueType
 ) -> None:
     world, spec = deployed(4, fates={"web:2": exits(0)}, **update)
@@ -247,7 +248,7 @@ def test_failures_that_are_put_up_with_do_not_stop_an_update(
     assert old == (0 if state == ROLLOUT_STATE_COMPLETED else 4 - paused_after)
 
 
-def test_a_new_task_that_no_node_takes_fails_the_update_after_ten_minutes() -> None:
+def test_an_unschedulable_task_fails_the_update_after_ten_minutes() -> None:
     world, spec = deployed(2)
     world.never_placed.add("web:2")
     world.deploy(spec)
@@ -258,7 +259,7 @@ def test_a_new_task_that_no_node_takes_fails_the_update_after_ten_minutes() -> N
     assert world.images() == ["web:1"]
 
 
-def test_what_is_broken_is_updated_first() -> None:
+def test_unavailable_slots_are_updated_first() -> None:
     world, spec = deployed(3)
     for _ in range(2):  # the first time it is replaced at once, then it has to wait
         world.kill(world.running()[2])
@@ -350,17 +351,17 @@ def test_a_node_that_dies_in_the_middle_is_no_failure_of_the_update() -> None:
     action=st.sampled_from(
         [FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK, FAILURE_ACTION_CONTINUE]
     ),
-    fate=st.sampled_from([None, exits(0), exits(400), exits(30_000)]),
+    behavior=st.sampled_from([None, exits(0), exits(400), exits(30_000)]),
 )
 @settings(max_examples=60, deadline=None)
-def test_no_update_takes_more_from_service_than_a_batch(
+def test_no_update_makes_more_than_one_batch_unavailable(
     replicas: int,
     parallelism: int,
     order: UpdateOrder.ValueType,
     action: FailureAction.ValueType,
-    fate: Fate | None,
+    behavior: Fate | None,
 ) -> None:
-    fates = {} if fate is None else {"web:2": fate}
+    fates = {} if behavior is None else {"web:2": behavior}
     world, spec = deployed(
         replicas, fates=fates, parallelism=parallelism, order=order, failure_action=action
     )
@@ -369,7 +370,7 @@ def test_no_update_takes_more_from_service_than_a_batch(
     world.watch = lowest = Lowest()
     world.deploy(spec)
     world.settle(20_000)
-    if fate is None or (action != FAILURE_ACTION_CONTINUE and fate.runs_ms < 30_000):
+    if behavior is None or (action != FAILURE_ACTION_CONTINUE and behavior.runs_ms < 30_000):
         assert lowest.running >= least
     assert world.service().rollout.state in {
         ROLLOUT_STATE_PAUSED,
@@ -378,7 +379,7 @@ def test_no_update_takes_more_from_service_than_a_batch(
     }
 
 
-def test_a_new_task_that_proves_itself_at_the_second_try_takes_over_too() -> None:
+def test_a_new_task_that_is_stable_after_a_retry_replaces_the_old_one() -> None:
     world, spec = deployed(
         2, order=UPDATE_ORDER_START_FIRST, failure_action=FAILURE_ACTION_CONTINUE
     )
@@ -391,7 +392,7 @@ def test_a_new_task_that_proves_itself_at_the_second_try_takes_over_too() -> Non
     assert world.images() == ["web:2", "web:2"]
 
 
-def test_a_new_task_that_is_given_up_takes_nothing_away() -> None:
+def test_a_new_task_that_is_not_restarted_leaves_the_old_one_running() -> None:
     world, spec = deployed(2, order=UPDATE_ORDER_START_FIRST, fates={"web:2": exits(100)})
     spec.task.restart.condition = RESTART_CONDITION_NONE
     world.deploy(spec)

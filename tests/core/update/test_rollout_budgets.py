@@ -1,4 +1,4 @@
-"""Budgets: how many tasks may be too many, and how many missing, while an update goes on."""
+"""Updates with surge and unavailability budgets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.core.update.test_rollout import MONITOR_MS, deployed
 
 
 class Extremes:
-    """Remembers the fewest tasks that served at any time, and the most that were wanted."""
+    """Records the minimum number of serving tasks and the maximum number of live ones."""
 
     def __init__(self) -> None:
         self.fewest, self.most = 1_000, 0
@@ -41,7 +41,7 @@ def count(number: int) -> Budget:
         (Budget(ratio=0.01), Budget(count=0), 3, (1, 0)),
     ],
 )
-def test_a_ratio_is_rounded_towards_more_service_and_something_always_moves(
+def test_ratios_round_towards_availability_and_always_allow_progress(
     surge: Budget | None, unavailable: Budget | None, size: int, resolved: tuple[int, int]
 ) -> None:
     assert budgets(UpdateConfig(max_surge=surge, max_unavailable=unavailable), size) == resolved
@@ -62,7 +62,7 @@ def test_an_update_keeps_its_budgets(surge: int, unavailable: int, fewest: int, 
     assert extremes.most <= most
 
 
-def test_what_one_slot_gives_back_the_next_takes_at_once() -> None:
+def test_released_budget_is_reused_at_once() -> None:
     world, spec = deployed(4, max_surge=count(1))
     world.deploy(spec)
     started_ms = world.clock.now_ms
@@ -81,7 +81,7 @@ def test_a_bad_version_takes_no_healthy_task() -> None:
     assert world.images().count("web:1") == 4
 
 
-def test_what_is_broken_moves_for_nothing() -> None:
+def test_unavailable_slots_are_replaced_without_budget() -> None:
     world, spec = deployed(3, fates={"web:1": exits(60_000)}, max_surge=count(0))
     for task in world.running()[:2]:
         world.kill(task)

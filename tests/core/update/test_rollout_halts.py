@@ -1,4 +1,4 @@
-"""Updates that somebody halts, and lets go on."""
+"""Pausing and resuming updates."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def set_paused(world: ToyWorld, *, is_paused: bool) -> None:
 
 
 def resume(world: ToyWorld) -> None:
-    """As the control API does."""
+    """Resume the update as the control API does."""
     with world.change() as tx, tx.services.edit("s1") as row:
         row.paused = False
         if row.rollout.state == ROLLOUT_STATE_PAUSED:
@@ -45,7 +45,7 @@ def test_a_paused_service_begins_no_update() -> None:
     assert world.service().rollout.state == ROLLOUT_STATE_COMPLETED
 
 
-def test_a_pause_in_the_middle_lets_the_batch_come_up_and_begins_no_other() -> None:
+def test_pausing_mid_update_finishes_the_batch_and_starts_no_other() -> None:
     world, spec = deployed(4)
     world.deploy(spec)
     world.settle(STOP_MS + MONITOR_MS // 2)

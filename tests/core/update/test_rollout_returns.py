@@ -1,4 +1,4 @@
-"""An update that fails returns to what came up before, and to nothing else."""
+"""A failed update rolls back only to the last known good revision."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CRASHES = exits(400)
 
 
 def updated(world: ToyWorld, spec: ServiceSpec, image: str, for_ms: int = 30_000) -> str:
-    """Ask for an image; return what is asked for after a while."""
+    """Deploy an image, and return the image in the spec after `for_ms`."""
     spec.task.containers[0].image = image
     world.deploy(spec)
     world.settle(for_ms)
@@ -27,7 +27,7 @@ def asked(world: ToyWorld) -> str:
 
 
 def previous(world: ToyWorld) -> str:
-    """Return what somebody who asks for a rollback gets."""
+    """Return the image that a manual rollback would restore."""
     return world.service().previous_spec.task.containers[0].image
 
 
@@ -38,7 +38,7 @@ def restarted(world: ToyWorld, for_ms: int = 30_000) -> None:
     world.settle(for_ms)
 
 
-def test_a_label_that_changes_during_a_bad_update_does_not_make_that_worth_returning_to() -> None:
+def test_a_label_change_during_a_bad_update_does_not_make_it_a_rollback_target() -> None:
     world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:2": CRASHES})
     assert updated(world, spec, "web:2", for_ms=STOP_MS) == "web:2"
     spec.labels["note"] = "x"
@@ -49,7 +49,7 @@ def test_a_label_that_changes_during_a_bad_update_does_not_make_that_worth_retur
     assert world.service().rollout.state == ROLLOUT_STATE_ROLLED_BACK
 
 
-def test_after_one_failure_the_next_returns_to_what_worked() -> None:
+def test_a_second_bad_update_rolls_back_to_the_last_good_revision() -> None:
     fates = {"web:2": CRASHES, "web:3": CRASHES}
     world, spec = deployed(2, failure_action=FAILURE_ACTION_PAUSE, fates=fates)
     assert updated(world, spec, "web:2") == "web:2"
@@ -61,14 +61,14 @@ def test_after_one_failure_the_next_returns_to_what_worked() -> None:
     assert world.images() == ["web:1", "web:1"]
 
 
-def test_what_never_came_up_is_not_returned_to() -> None:
+def test_a_revision_that_never_worked_is_not_a_rollback_target() -> None:
     fates = {"web:1": CRASHES, "web:2": CRASHES}
     world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK, fates=fates)
     assert updated(world, spec, "web:2") == "web:2"
     assert world.service().rollout.state == ROLLOUT_STATE_PAUSED
 
 
-def test_what_was_asked_for_while_nothing_ran_is_returned_to_once_it_runs() -> None:
+def test_a_revision_deployed_with_zero_replicas_is_a_rollback_target_once_it_runs() -> None:
     world, spec = deployed(0, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:3": CRASHES})
     updated(world, spec, "web:2")
     spec.replicated.replicas = 2
@@ -78,7 +78,7 @@ def test_what_was_asked_for_while_nothing_ran_is_returned_to_once_it_runs() -> N
     assert world.images() == ["web:2", "web:2"]
 
 
-def test_a_restart_that_fails_returns_to_the_same_version() -> None:
+def test_a_failed_restart_rolls_back_to_the_same_version() -> None:
     world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK)
     updated(world, spec, "web:2")
     _, not_reached = world.running()
@@ -90,14 +90,14 @@ def test_a_restart_that_fails_returns_to_the_same_version() -> None:
     assert not_reached.id in {task.id for task in world.running()}
 
 
-def test_a_rollback_that_is_asked_for_after_a_restart_returns_to_the_version_before() -> None:
+def test_a_manual_rollback_after_a_restart_restores_the_previous_version() -> None:
     world, spec = deployed(2)
     updated(world, spec, "web:2")
     restarted(world)
     assert previous(world) == "web:1"
 
 
-def test_a_service_that_was_scaled_during_a_bad_update_returns_in_its_new_size() -> None:
+def test_a_rollback_keeps_a_replica_count_that_changed_during_the_update() -> None:
     world, spec = deployed(2, failure_action=FAILURE_ACTION_ROLLBACK, fates={"web:2": CRASHES})
     updated(world, spec, "web:2", for_ms=STOP_MS)
     with world.change() as tx, tx.services.edit("s1") as row:
