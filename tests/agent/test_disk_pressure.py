@@ -51,14 +51,14 @@ def test_no_node_is_promised_more_disk_than_it_has() -> None:
     _, passed, said, helps = ask("disk-reservations", waiting, on, other)
     assert not passed
     assert said == "needs 4 GiB of disk; 3 GiB of 10 GiB are free"
-    assert helps == "make room for 4 GiB of disk on host-a, or reserve less"
+    assert helps == "free up 4 GiB of disk on host-a, or reserve less"
 
 
 def test_no_task_is_placed_where_the_disk_is_full() -> None:
     on = node("a")
-    assert ask("disk", task("t"), on)[1:3] == (True, "its disk has room")
+    assert ask("disk", task("t"), on)[1:3] == (True, "has free disk space")
     on.status.disk_pressure = "0.5 GiB of 20.0 GiB are free at /d"
     _, passed, said, helps = ask("disk", task("t"), on)
     assert not passed
     assert said == "its disk is full: 0.5 GiB of 20.0 GiB are free at /d"
-    assert "make room on" in helps
+    assert "free up disk space on" in helps

@@ -113,7 +113,7 @@ def test_a_paused_update_is_seen_in_lists(stocked: Run, control: FakeControl) ->
     assert "1/1 (updates paused)" in stocked("service", "ls").stdout
     assert "older version" not in stocked("service", "ps", "web").stdout
     control.find("services", "web").spec_version += 1
-    why = "of an older version: somebody paused its updates"
+    why = "of an older version: paused by a user"
     assert why in stocked("service", "ps", "web").stdout
 
 

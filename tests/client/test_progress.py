@@ -185,7 +185,7 @@ ROWS = {
     "a service that keeps ending with code 0 is unhealthy": Row(
         replicas(1),
         [*(T(1, COMPLETE, desired=SHUTDOWN) for _ in range(3)), T(1, NEW)],
-        failing="web.1 failed 3 times: ended",
+        failing="web.1 failed 3 times: terminated",
     ),
     "a job runs": Row(job(2), [T(1, COMPLETE), T(2, RUNNING, desired=COMPLETE)], running=1),
     "a job has completed": Row(job(2), [T(1, COMPLETE), T(2, COMPLETE)], done=True, running=2),

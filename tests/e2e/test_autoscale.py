@@ -81,4 +81,4 @@ def test_busy_services_grow_to_their_most_and_shrink_to_their_least(swarm: Loopb
     least = {"shop_web": 1, "default_db": 2}
     until(lambda: sizes() == least, SCALED_S, "both have as few as they must")
     messages = [one["message"] for one in swarm.json(1, "events") if one["reason"] == "Scaled"]
-    assert any("of their cpu, the aim is 50%" in one for one in messages)
+    assert any("cpu utilization is" in one and "target is 50%" in one for one in messages)

@@ -73,7 +73,7 @@ def test_an_unknown_key_is_refused_with_the_keys_there_are(swarm: LocalSwarm) ->
         "service", "create", "--name", "lost", "--config", "few:/x,key=c", "swarmpy/hello:1"
     )
     assert done.returncode == 2
-    assert "config 'few' has no key 'c'; its keys: a, b" in done.stderr
+    assert "config 'few' has no key 'c'; available keys: a, b" in done.stderr
 
 
 def test_a_secret_is_in_the_container_and_nowhere_else(swarm: LocalSwarm) -> None:

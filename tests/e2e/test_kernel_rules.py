@@ -166,7 +166,7 @@ def test_no_network_gets_the_subnet_that_hosts_are_on(cluster: Cluster) -> None:
     assert len(subnets) == 3
     assert LAN not in subnets
     refused = cluster.swarmpy(first, "network", "create", "n", "--subnet", LAN, check=False)
-    assert f"'n' asks for {LAN}, but node" in refused.stderr
+    assert f"'n' requests {LAN}, but node" in refused.stderr
 
 
 def test_a_published_port_answers_on_every_host_and_its_task_sees_the_client(

@@ -165,11 +165,11 @@ def test_an_image_that_is_nowhere_is_named(swarm: LocalSwarm) -> None:
 
 def test_a_constraint_that_no_node_meets_is_explained_for_each_node(swarm: LocalSwarm) -> None:
     done = create(swarm, "picky", "swarmpy/hello:1", "--constraint", "node.labels.disk==ssd")
-    assert_refused(done, 3, "no node takes it; needs node.labels.disk==ssd (missing on 2 of 2)")
+    assert_refused(done, 3, "no suitable node; needs node.labels.disk==ssd (missing on 2 of 2)")
     why = swarm.must("why", "picky")
     for node in ("n1", "n2"):
         assert f"✘ {node}" in why
-    assert "nearest is n1: swarmpy node update --label disk=ssd n1" in why
+    assert "closest match is n1: swarmpy node update --label disk=ssd n1" in why
     swarm.must("node", "update", "n1", "--label", "disk=ssd")
     until(lambda: len(swarm.tasks("picky")) == 1, 20, "it runs once a node meets it")
     swarm.must("service", "rm", "picky")

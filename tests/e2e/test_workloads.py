@@ -153,10 +153,10 @@ def test_what_finds_no_room_waits_and_says_why(swarm: LocalSwarm) -> None:
     until(lambda: len(swarm.tasks("big")) == 3, 30, "a task runs on each of the three nodes")
     said = swarm.must("why", "big")
     assert "3 of 4 tasks" in said
-    reason = "no node takes it; needs"
+    reason = "no suitable node; needs"
     assert reason in said
     assert "missing on 3 of 3" in said
-    assert "; nearest is n1: make room for" in swarm.must("service", "ps", "big")
+    assert "; closest match is n1: free up" in swarm.must("service", "ps", "big")
     [event] = [one for one in swarm.rows("events", "big") if one["reason"] == "NoNode"]
     assert reason in event["message"]
 

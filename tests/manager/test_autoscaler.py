@@ -53,9 +53,7 @@ async def test_the_size_follows_what_was_used_between_two_looks(swarm: Swarm) ->
     await look(swarm, agent, cpu_seconds=100.0 + EVERY_S)
     assert size(swarm) == 4
     (event,) = [one for one in swarm.seat.store.view.events if one.reason == "Scaled"]
-    assert event.message == (
-        "from 2 to 4 replicas: its tasks use 100% of their cpu, the aim is 50%"
-    )
+    assert event.message == ("from 2 to 4 replicas: cpu utilization is 100%, target is 50%")
 
 
 async def test_a_node_that_says_nothing_changes_nothing(swarm: Swarm) -> None:

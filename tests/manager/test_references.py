@@ -177,7 +177,7 @@ async def test_ordinary_use_of_the_own_namespace_works(swarm):
     ):
         answer = await swarm.ed.apply_objects(request)
         assert {change.action for change in answer.changes} == {"created"}
-    with pytest.raises(NotFound, match="no secret is named 'a_db_typo'"):
+    with pytest.raises(NotFound, match="secret 'a_db_typo' not found"):
         await swarm.ed.apply_objects(workload(**secret(name="a_db_typo")))
 
 

@@ -348,7 +348,7 @@ def test_a_file_may_hold_nothing_but_cron_jobs(load: Load) -> None:
     [
         ("x-swarmpy: {cron: {schedule: never}}", "schedule: is 'never', expected five fields"),
         ("x-swarmpy: {cron: {}}", "schedule: is '', expected five fields"),
-        ('x-swarmpy: {cron: {schedule: "@daily", time_zone: X}}', "no time zone is called 'X'"),
+        ('x-swarmpy: {cron: {schedule: "@daily", time_zone: X}}', "unknown time zone 'X'"),
         (
             'x-swarmpy: {cron: {schedule: "@daily"}}\n    ports: ["80"]',
             "ports: is given for a cron job",

@@ -7,6 +7,7 @@ on purpose: SWARMPY_RECORD=1 pytest tests/scenarios, and read what became differ
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -38,4 +39,4 @@ def test_every_state_of_a_task_is_in_some_record() -> None:
         for name, number in TaskState.items()
         if number != TASK_STATE_REMOVE
     }
-    assert {state for state in states if state not in recorded} == UNSEEN_BY_MANAGERS
+    assert states - set(re.findall(r"\w+", recorded)) == UNSEEN_BY_MANAGERS

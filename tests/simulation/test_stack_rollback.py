@@ -137,7 +137,7 @@ def test_a_revision_that_no_node_takes_fails_at_its_deadline_and_can_still_succe
         await deploy(swarm, spec, wait_s=10)
         assert await outcomes(swarm) == ["in_progress"]
         await swarm.run_for(10)
-        assert "did not come up within 15 s" in (await history(swarm))[0].outcome_message
+        assert "did not become ready within 15 s" in (await history(swarm))[0].outcome_message
         label = api.UpdateNodeRequest(node="w1", labels_add={"disk": "ssd"})
         await swarm.client().UpdateNode(label, timeout=15)
         await swarm.run_for(5)

@@ -93,7 +93,7 @@ def test_without_data_it_runs_elsewhere_once_the_machine_was_removed_and_not_bef
         assert waiting.id != victim.id
         explained = await swarm.client().Explain(ExplainRequest(target=victim.name), timeout=15)
         said = explained.tasks[0].summary
-        assert f"is known to have ended: bring {victim.node_id} back" in said
+        assert f"is known to have stopped: bring {victim.node_id} back" in said
         await swarm.crash(victim.node_id)
         remove = RemoveNodeRequest(node=victim.node_id, force=True)
         await swarm.client().RemoveNode(remove, timeout=15)

@@ -266,12 +266,13 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         (lambda s: setattr(s.task.restart, "condition", 9), "task.restart.condition: is 9"),
         (
             lambda s: s.task.placement.constraints.append("node.name==x"),
-            "task.placement.constraints[0]: constraint 'node.name==x' asks for 'node.name'",
+            "task.placement.constraints[0]: constraint 'node.name==x' has the unknown key "
+            "'node.name'",
         ),
         (
             lambda s: s.task.placement.constraints.append("node.labels.x =~ (a*)*"),
-            "constraints[0]: constraint 'node.labels.x =~ (a*)*' cannot be used: "
-            "the pattern can be read in too many ways",
+            "constraints[0]: invalid constraint 'node.labels.x =~ (a*)*': "
+            "the pattern needs too much backtracking",
         ),
         (lambda s: s.task.placement.spread.append("zone"), "task.placement.spread[0]: is 'zone'"),
         (lambda s: s.task.placement.platforms.add(), "task.placement.platforms[0]: is empty"),

@@ -145,7 +145,7 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
         ),
         (
             StackSpec(name="shop", services=[depending("a", "b"), depending("b", "a")]),
-            "goes round in a circle",
+            "has a dependency cycle",
         ),
         (StackSpec(name="shop", source="x" * 6_000_001), "expected at most 4000000"),
     ],

@@ -58,7 +58,7 @@ def test_what_can_be_done_is_valid(placement: Placement) -> None:
         (Placement(strategy=9), "strategy: is 9, expected spread or binpack"),  # type: ignore[arg-type]
         (
             Placement(preferences=[NodePreference(constraint="ssd", weight=1)]),
-            "preferences[0].constraint: constraint 'ssd' asks for 'ssd'",
+            "preferences[0].constraint: constraint 'ssd' has the unknown key 'ssd'",
         ),
         (
             Placement(preferences=[NodePreference(constraint="node.id==a")]),

@@ -47,7 +47,7 @@ async def test_what_is_faulty_is_not_stored() -> None:
         await created(seat, cron_job_spec(schedule="soon"))
     missing = cron_job_spec()
     missing.job.task.containers[0].secrets.append(FileReference(name="key", target="/key"))
-    with pytest.raises(NotFound, match="no secret is named 'key'"):
+    with pytest.raises(NotFound, match="secret 'key' not found"):
         await created(seat, missing)
     assert not list(seat.store.view.cron_jobs)
 
@@ -124,5 +124,5 @@ async def test_a_run_has_no_volume_of_a_slot() -> None:
     await put(seat.store, volumes=[row])
     spec = cron_job_spec()
     spec.job.task.containers[0].mounts.add(source="data", target="/data")
-    with pytest.raises(InvalidInput, match="'nightly' is none"):
+    with pytest.raises(InvalidInput, match="'nightly' is not stateful"):
         await CronJobs(seat).create_cron_job(CreateCronJobRequest(spec=spec))

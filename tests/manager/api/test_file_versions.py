@@ -131,7 +131,7 @@ async def test_a_version_without_a_key_that_is_named_is_refused(on_change: int) 
 async def test_an_unknown_key_is_refused_with_those_there_are() -> None:
     seat = await leading_seat()
     await create(seat, a=b"1", b=b"2")
-    with pytest.raises(InvalidInput, match="config 'motd' has no key 'c'; its keys: a, b"):
+    with pytest.raises(InvalidInput, match="config 'motd' has no key 'c'; available keys: a, b"):
         await serve(seat, key="c")
 
 

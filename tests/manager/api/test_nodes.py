@@ -162,7 +162,7 @@ async def test_explain_says_why_a_task_has_no_node() -> None:
         (task,) = explanation.tasks
         assert len(task.nodes) == 3
         assert not any(verdict.eligible for verdict in task.nodes)
-        assert "no node" in explanation.summary
+        assert "no suitable node" in explanation.summary
 
 
 async def test_events_are_listed_by_id_or_name() -> None:

@@ -161,7 +161,7 @@ async def test_what_is_said_of_a_service_apart_stays_when_it_is_applied_again() 
             disruption=SPARE,
         ),
     ]
-    with pytest.raises(NotFound, match="autoscaler 'shop_scale' is for service 'shop_web'"):
+    with pytest.raises(NotFound, match="autoscaler 'shop_scale' targets service 'shop_web'"):
         await apply(seat, StackSpec(name="shop"), care=care)
     await apply(seat, stack)
     assert await apply(seat, StackSpec(name="shop"), care=care) == {

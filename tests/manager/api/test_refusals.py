@@ -85,7 +85,7 @@ async def test_a_service_that_cannot_work(said: ServiceSpec, field: str, reason:
 async def test_a_cron_job_whose_time_never_comes() -> None:
     spec = builders.cron_job_spec()
     spec.schedule = "0 0 30 2 *"
-    with pytest.raises(InvalidInput, match=r"^schedule: .* which never comes"):
+    with pytest.raises(InvalidInput, match=r"^schedule: .* which never fires"):
         await CronJobs(await leading_seat()).create_cron_job(CreateCronJobRequest(spec=spec))
 
 
@@ -95,7 +95,7 @@ async def test_services_that_wait_for_each_other() -> None:
         one.depends_on.add(service=other.name)
     stack = StackSpec(name="shop", services=specs)
     with pytest.raises(
-        InvalidInput, match=r"^services\[shop_.\].depends_on: goes round in a circle"
+        InvalidInput, match=r"^services\[shop_.\].depends_on: has a dependency cycle"
     ):
         await Stacks(await leading_seat()).deploy_stack(DeployStackRequest(spec=stack))
 
@@ -107,5 +107,7 @@ async def test_a_key_that_a_secret_does_not_have() -> None:
     )
     spec = builders.service_spec("web")
     spec.task.containers[0].secrets.append(FileReference(name="api", key="password", target="/key"))
-    with pytest.raises(InvalidInput, match="secret 'api' has no key 'password'; its keys: id"):
+    with pytest.raises(
+        InvalidInput, match="secret 'api' has no key 'password'; available keys: id"
+    ):
         await Services(seat).create_service(CreateServiceRequest(spec=spec))

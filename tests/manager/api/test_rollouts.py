@@ -111,7 +111,7 @@ async def test_a_revision_whose_secret_is_gone_says_so() -> None:
     await Services(seat).update_service(web("demo:2"))
     async with seat.store.update() as tx:
         tx.secrets.delete("s1")
-    with pytest.raises(NotFound, match="no secret is named 'key'"):
+    with pytest.raises(NotFound, match="secret 'key' not found"):
         await roll_back(seat, 1)
 
 

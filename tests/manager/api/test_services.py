@@ -83,7 +83,7 @@ async def test_services_that_would_wait_for_each_other_are_refused() -> None:
     last = builders.service_spec("c")
     await created(seat, last)
     last.depends_on.add(service="a")
-    with pytest.raises(InvalidInput, match="depends_on: goes round in a circle: "):
+    with pytest.raises(InvalidInput, match="depends_on: has a dependency cycle: "):
         await Services(seat).update_service(UpdateServiceRequest(service="c", spec=last))
 
 

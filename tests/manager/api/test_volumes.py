@@ -194,8 +194,8 @@ async def test_a_drained_node_s_data_is_told_of() -> None:
     await nodes_of(seat).update_node(drain)
     [said] = [event.message for event in seat.store.view.events if event.reason == "DataStays"]
     assert said == (
-        "tasks with data-db-0 wait until it takes tasks again; "
-        "elsewhere web would begin with an empty volume cache"
+        "tasks that use data-db-0 wait until this node is active again; "
+        "web would start with an empty volume cache on another node"
     )
 
 

@@ -61,16 +61,16 @@ async def test_a_task_goes_where_the_driver_of_its_volume_is(manager: Manager) -
     ("where", "reason"),
     [
         ("down", "volume data-db-0 is on node b, which is down: its heartbeats have stopped; "
-         "start b again, or, if it rejoined as a new node, `swarmpy volume reattach data-db-0 "
+         "restart b, or, if it rejoined as a new node, run `swarmpy volume reattach data-db-0 "
          "NODE` (`swarmpy volume ls` shows which nodes hold the data)"),
-        ("drained", "volume data-db-0 is on node b, which is drained: it gives its tasks away; "
-         "swarmpy node update --availability active b"),
-        ("maintained", "volume data-db-0 is on node b, which is in maintenance: it gives its "
-         "tasks away until that is over; swarmpy node maintenance --clear b"),
-        ("gone", "volume data-db-0 is on node b, which is not in the swarm any more; "
-         "join the machine that has the data and stop its old containers; if this task still "
-         "waits, `swarmpy volume reattach data-db-0 NODE` (`swarmpy volume ls` shows which nodes "
-         "hold the data)"),
+        ("drained", "volume data-db-0 is on node b, which is drained: its tasks are moved to "
+         "other nodes; swarmpy node update --availability active b"),
+        ("maintained", "volume data-db-0 is on node b, which is in maintenance: it is drained "
+         "until the window ends; swarmpy node maintenance --clear b"),
+        ("gone", "volume data-db-0 is on node b, which is no longer in the swarm; "
+         "join the host that has the data and stop its old containers; if this task stays "
+         "pending, run `swarmpy volume reattach data-db-0 NODE` (`swarmpy volume ls` shows which "
+         "nodes hold the data)"),
     ],
 )  # fmt: skip
 async def test_a_task_that_waits_for_its_volume_s_node_says_what_would_help(
@@ -94,7 +94,7 @@ async def test_of_tasks_with_a_pinned_volume_one_is_placed_first(manager: Manage
     await put(manager.store, volumes=[pinned], tasks=tasks)
     await settle()
     waiting = [task.pending_reason for task in manager.store.view.tasks]
-    assert sum("will be where db.1 is placed first" in reason for reason in waiting) == 3
+    assert sum("has no node until db.1 is scheduled" in reason for reason in waiting) == 3
     await put(manager.store, nodes=[builders.node(name) for name in ("a", "b", "c")])
     await settle()
     [home] = manager.store.view.volumes.get("v-data").node_ids

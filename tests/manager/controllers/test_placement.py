@@ -117,8 +117,8 @@ async def test_a_waiting_task_is_placed_when_another_leaves_room(manager: Manage
     assert manager.task("t1").node_id == "a"
     assert manager.task("t2").status.state == TASK_STATE_PENDING
     assert manager.task("t2").pending_reason == (
-        "no node takes it; needs 1.0 cpus (missing on 1 of 1); "
-        "nearest is host-a: make room for 1.0 cpus on host-a, or reserve less"
+        "no suitable node; needs 1.0 cpus (missing on 1 of 1); "
+        "closest match is host-a: free up 1.0 cpus on host-a, or reserve less"
     )
     await manager.end("t1")
     assert manager.task("t2").node_id == "a"
@@ -164,7 +164,7 @@ async def test_an_exhausted_network_is_told_of_once_and_ends_when_an_address_is_
     await settle()
     waiting = [row.id for row in manager.store.view.tasks if row.status.state == TASK_STATE_NEW]
     assert waiting == ["t61", "t62"]
-    assert "all 61 that tasks can have" in manager.task("t61").pending_reason
+    assert "all 61 assignable addresses" in manager.task("t61").pending_reason
     await manager.end("t0")
     assert manager.task("t61").addresses[0].address == "10.5.0.1/26"
     assert manager.task("t62").status.state == TASK_STATE_NEW
@@ -176,7 +176,7 @@ async def test_a_port_is_handed_on_when_its_service_is_gone(manager: Manager) ->
         create(tx, service("old", mesh(80)), service("new", mesh(80)))
     await settle()
     assert manager.store.view.services.get("new").allocation_error == (
-        "port 80/tcp is published by service old"
+        "port 80/tcp is already published by service old"
     )
     async with manager.store.update() as tx:
         tx.services.delete("old")
