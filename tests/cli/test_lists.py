@@ -113,7 +113,7 @@ def test_lists_show_a_paused_update(populated: Run, control: FakeControl) -> Non
     assert "1/1 (updates paused)" in populated("service", "ls").stdout
     assert "outdated" not in populated("service", "ps", "web").stdout
     control.find("services", "web").spec_version += 1
-    why = "outdated: somebody paused its updates"
+    why = "outdated: paused by a user"
     assert why in populated("service", "ps", "web").stdout
 
 

@@ -53,9 +53,7 @@ async def test_replicas_follow_the_usage_between_two_samples(swarm: Swarm) -> No
     await look(swarm, agent, cpu_seconds=100.0 + EVERY_S)
     assert size(swarm) == 4
     (event,) = [one for one in swarm.seat.store.view.events if one.reason == "Scaled"]
-    assert event.message == (
-        "from 2 to 4 replicas: its tasks use 100% of their cpu, the aim is 50%"
-    )
+    assert event.message == ("from 2 to 4 replicas: cpu utilization is 100%, target is 50%")
 
 
 async def test_an_unresponsive_node_causes_no_scaling(swarm: Swarm) -> None:

@@ -131,7 +131,7 @@ async def test_a_version_that_lacks_a_referenced_key_is_rejected(on_change: int)
 async def test_the_error_for_an_unknown_key_lists_the_available_keys() -> None:
     seat = await leading_seat()
     await create(seat, a=b"1", b=b"2")
-    with pytest.raises(InvalidInput, match="config 'motd' has no key 'c'; its keys: a, b"):
+    with pytest.raises(InvalidInput, match="config 'motd' has no key 'c'; available keys: a, b"):
         await serve(seat, key="c")
 
 

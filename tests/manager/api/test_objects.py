@@ -163,7 +163,7 @@ async def test_autoscalers_and_budgets_survive_reapplying_their_service() -> Non
             disruption=SPARE,
         ),
     ]
-    with pytest.raises(NotFound, match="autoscaler 'shop_scale' is for service 'shop_web'"):
+    with pytest.raises(NotFound, match="autoscaler 'shop_scale' targets service 'shop_web'"):
         await apply(seat, StackSpec(name="shop"), care=care)
     await apply(seat, stack)
     assert await apply(seat, StackSpec(name="shop"), care=care) == {

@@ -87,7 +87,7 @@ async def test_an_invalid_service_is_rejected(
 async def test_a_schedule_that_never_fires_is_rejected() -> None:
     spec = builders.cron_job_spec()
     spec.schedule = "0 0 30 2 *"
-    with pytest.raises(InvalidInput, match=r"^schedule: .* which never comes"):
+    with pytest.raises(InvalidInput, match=r"^schedule: .* which never fires"):
         await CronJobs(await leading_seat()).create_cron_job(CreateCronJobRequest(spec=spec))
 
 
@@ -97,7 +97,7 @@ async def test_a_dependency_cycle_is_rejected() -> None:
         one.depends_on.add(service=other.name)
     stack = StackSpec(name="shop", services=specs)
     with pytest.raises(
-        InvalidInput, match=r"^services\[shop_.\].depends_on: goes round in a circle"
+        InvalidInput, match=r"^services\[shop_.\].depends_on: has a dependency cycle"
     ):
         await Stacks(await leading_seat()).deploy_stack(DeployStackRequest(spec=stack))
 
@@ -109,5 +109,7 @@ async def test_an_unknown_secret_key_is_rejected() -> None:
     )
     spec = builders.service_spec("web")
     spec.task.containers[0].secrets.append(FileReference(name="api", key="password", target="/key"))
-    with pytest.raises(InvalidInput, match="secret 'api' has no key 'password'; its keys: id"):
+    with pytest.raises(
+        InvalidInput, match="secret 'api' has no key 'password'; available keys: id"
+    ):
         await Services(seat).create_service(CreateServiceRequest(spec=spec))

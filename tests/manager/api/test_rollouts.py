@@ -109,7 +109,7 @@ async def test_a_rollback_to_a_revision_with_a_deleted_secret_fails() -> None:
     await Services(seat).update_service(web("demo:2"))
     async with seat.store.update() as tx:
         tx.secrets.delete("s1")
-    with pytest.raises(NotFound, match="no secret is named 'key'"):
+    with pytest.raises(NotFound, match="secret 'key' not found"):
         await roll_back(seat, 1)
 
 

@@ -83,7 +83,7 @@ async def test_a_dependency_cycle_is_rejected() -> None:
     last = builders.service_spec("c")
     await created(seat, last)
     last.depends_on.add(service="a")
-    with pytest.raises(InvalidInput, match="depends_on: goes round in a circle: "):
+    with pytest.raises(InvalidInput, match="depends_on: has a dependency cycle: "):
         await Services(seat).update_service(UpdateServiceRequest(service="c", spec=last))
 
 
