@@ -1,1 +1,1 @@
-"""Who runs: the part on every node that makes its tasks real."""
+"""The agent, which runs on every node and executes the tasks assigned to it."""

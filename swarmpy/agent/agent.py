@@ -1,6 +1,6 @@
-"""The part on every node that runs its tasks, for whichever manager leads.
+"""Assembles the agent's components and maintains its session with the leader.
 
-Whether a manager answers or not, tasks go on and routes stay. Stopping the agent stops no task.
+Tasks and routes keep working while no manager is reachable. Stopping the agent stops no task.
 """
 
 from __future__ import annotations
@@ -65,11 +65,11 @@ RECONNECT_MAX_S = 3.0
 
 @dataclass(kw_only=True, slots=True)
 class Agent:
-    """Everything it needs is given to it; `run` lasts until cancelled."""
+    """A node's agent. All dependencies are injected, and `run` lasts until it is cancelled."""
 
     node_id: str
     runtime: Runtime
-    """Closed by whoever made it."""
+    """The caller closes it."""
     data_plane: DataPlane
     """Started and closed by `run`."""
     overlay: Overlay
@@ -77,42 +77,42 @@ class Agent:
     transport: Transport
     disk: Disk
     directory: Path
-    """For the tasks' files; made when it is not there."""
+    """The directory for task checkpoints; created if it is missing."""
     seal: Seal
-    """What they are sealed with."""
+    """Encrypts the checkpoints."""
     clock: Clock
     rng: random.Random
     address: str
-    """Host that other nodes reach this one by."""
+    """The advertised address, at which other nodes reach this one."""
     data_address: str = ""
-    """Where they send the frames of overlays; empty: the same."""
+    """The address for overlay traffic; defaults to `address`."""
     hostname: str = ""
-    """Empty: what the engine says."""
+    """Defaults to the hostname that the runtime reports."""
     generic_resources: Mapping[str, int] = field(default_factory=dict)
-    """What the node has that no engine counts: {"gpu": 2}."""
+    """Resources that the engine does not report, such as {"gpu": 2}."""
     managers: Callable[[], Sequence[str]]
-    """API addresses to try, the likeliest leader's first; asked before every attempt."""
+    """Returns the managers' API addresses, likely leader first. Called before every attempt."""
     manager_status: Callable[[], ManagerStatus | None]
-    """Set when this node is a manager itself."""
+    """Returns None unless this node is a manager."""
     on_managers: Callable[[Sequence[str]], Awaitable[None]]
     on_role: Callable[[NodeRole.ValueType], Awaitable[None]]
     gossip_address: str = ""
-    """host:port; empty: this node takes no part in gossip."""
+    """host:port; empty if this node does not take part in gossip."""
     on_gossip: Callable[[GossipAccess], None] = lambda _access: None
-    """Told the keys, and whom to join by."""
+    """Called with the gossip keys and the addresses to join."""
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
     """Called for each phase of a CA rotation."""
     name_server: NameServer | None = None
-    """None: tasks have no containers that could ask it."""
+    """None if the runtime has no containers that could query it."""
     ingress: Ingress | None = None
-    """None: this node answers no HTTP. Started and closed by `run`, as routes come and go."""
+    """None disables HTTP ingress. `run` starts and closes it as routes are added and removed."""
     cluster_domain: str = DOMAIN
     ways: Ways | None = None
-    """None: only gossip is tried when somebody asks what this node reaches."""
+    """If None, network diagnostics test only gossip connectivity to other nodes."""
     asking: Asking | None = None
-    """None: nor is tried then what its containers and clients meet."""
+    """If None, network diagnostics skip the checks from containers and to published ports."""
     published_address: str = ""
-    """The one that published ports answer on; empty: every one of the machine."""
+    """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
     """Returns the configured addresses that the host has lost."""
     session_state: SessionState = field(default_factory=SessionState)
@@ -128,7 +128,7 @@ class Agent:
         fail_tasks_on_old_address(local, int(self.clock.now() * 1000))
 
     async def run(self) -> None:
-        """Run tasks, keep routes, and keep a session with whoever leads."""
+        """Run tasks, maintain routes, and keep a session with the leader."""
         reporter, time, needs = Reporter(), SwarmTime(self.clock), HeldDependencies(self.address)
         data_address = self.data_address or self.address
         overlays = Overlays(
@@ -208,20 +208,20 @@ class Agent:
                 neighbourhood = Neighbourhood(
                     self.neighbours, worker, routes, overlays, names, self._itself()
                 )
-                group.create_task(neighbourhood.run(), name="neighbourhood")
+                group.create_task(neighbourhood.run(), name="gossip sync")
                 if names is not None:
-                    group.create_task(names.run(), name="names")
+                    group.create_task(names.run(), name="dns")
                 group.create_task(self._keep_session(parts, needs), name="session")
         finally:
             await self.data_plane.close()
 
     def _hosts(self) -> list[str]:
-        """Return the addresses of this node, and of those that it must reach."""
+        """Return the addresses of this node and of the managers, which must stay reachable."""
         managers = (address.rpartition(":")[0] for address in self.managers())
         return [self.address, self.data_address, *managers]
 
     def _itself(self) -> list[GossipEndpoint]:
-        """Return what neighbours are to know of the node alone."""
+        """Return the gossip endpoints that describe the node itself."""
         return [itself(self.node_id, self.address)] if self.data_plane.keeps_clients else []
 
     def _names(self, needs: HeldDependencies) -> Names | None:
@@ -244,7 +244,7 @@ class Agent:
         return Trials(self.asking, self.runtime, routes, names, needs.networks, host)
 
     async def _keep_session(self, parts: Parts, needs: HeldDependencies) -> None:
-        """Speak with one manager after the other, the leader whenever one says who that is."""
+        """Connect to each manager in turn, following redirects to the leader."""
         leader, address, turn, failures = "", "", 0, 0
         while True:
             needs.node = await parts.description.first()
@@ -256,24 +256,26 @@ class Agent:
             )
             last, address, leader = address, leader, ""
             if not address and (addresses := self.managers()):
-                if addresses[turn % len(addresses)] == last:  # it may be frozen
+                if addresses[turn % len(addresses)] == last:  # that manager may be hung
                     turn += 1
                 address, turn = addresses[turn % len(addresses)], turn + 1
             was_welcome = False
             if address:
                 leader, was_welcome = await self._speak(address, hello, parts)
             failures = 0 if was_welcome else failures + 1
-            # The first redirection is followed at once; managers may also point in circles.
+            # Follow the first redirect without back-off. Later ones back off, as they may loop.
             await self.clock.sleep(self._pause_s(failures - 1 if leader else failures))
 
     def _pause_s(self, failures: int) -> float:
-        """Return a random time, so that a new leader is not met by all agents at once."""
+        """Return a jittered back-off, so that agents do not all reconnect to a new leader
+        at once.
+        """
         longest_s = min(RECONNECT_MAX_S, RECONNECT_MIN_S * 2.0 ** min(max(failures, 0) + 1, 10))
         return self.rng.uniform(RECONNECT_MIN_S, longest_s)
 
     async def _speak(self, address: str, hello: Hello, parts: Parts) -> tuple[str, bool]:
-        """Hold one session. Return the leader's address if it is another manager, and whether
-        this one took the node in.
+        """Run one session. Return the leader's address if redirected, and whether it was
+        accepted.
         """
         channel = self.transport.channel(address)
         session = Session(DispatcherStub(channel), parts)
@@ -283,7 +285,7 @@ class Agent:
         except NotLeader as error:
             return error.leader, session.was_welcome
         except SwarmPyError as error:
-            log.info("session_ended", manager=address, why=error.message)
+            log.info("session_ended", manager=address, reason=error.message)
             return "", session.was_welcome
         finally:
             await channel.close(None)

@@ -1,4 +1,4 @@
-"""What this node says of itself: the engine's words, with the node's own name."""
+"""Builds the node description that the agent sends to the managers."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ log = structlog.get_logger()
 
 RETRY_S = 2.0
 REFRESH_S = 30.0
-"""How often the engine is asked whether it is still what it was."""
+"""How often the engine's description is checked for changes."""
 
 
 class Description:
-    """Asks the engine. A node whose engine never answered has nothing to say to managers, so
-    they give it no tasks.
+    """Queries the engine for the node description.
+
+    Until the engine has responded once, the node opens no session and so receives no tasks.
     """
 
     def __init__(  # noqa: PLR0913
@@ -35,8 +36,8 @@ class Description:
         has_ingress: bool = False,
         missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
-        """`hostname` is what the node calls itself; empty is what the engine says. `generic` are
-        the resources that no engine counts: kinds, and how many of each.
+        """A non-empty `hostname` overrides the engine's. `generic` holds the counts of resources
+        that the engine does not report.
         """
         self._runtime = runtime
         self._clock = clock
@@ -48,7 +49,7 @@ class Description:
         self._known: NodeDescription | None = None
 
     async def first(self) -> NodeDescription:
-        """Return the description once the engine answers, however long that takes."""
+        """Return the description, waiting indefinitely for the engine's first response."""
         said = ""
         while self._known is None:
             try:
@@ -61,7 +62,7 @@ class Description:
         return self._known
 
     async def changed(self) -> NodeDescription:
-        """Return once it is another than was returned last."""
+        """Wait until the description differs from the last one returned, and return it."""
         while True:
             await self._clock.sleep(REFRESH_S)
             before = self._known

@@ -1,7 +1,8 @@
-"""Says when a node's disk is too full for more tasks.
+"""Detects disk pressure: too little free space for more tasks.
 
-Below MIN_RATIO or MIN_BYTES it is; it has room again only some way above both, so that a disk
-at the edge does not go back and forth.
+Pressure starts when free space falls below MIN_RATIO or MIN_BYTES. It ends only at a margin above
+both, so that the condition does not flap.
+
 Source: https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/
 """
 
@@ -13,13 +14,15 @@ GIB: Final = 1 << 30
 MIN_RATIO: Final = 0.10
 MIN_BYTES: Final = GIB
 RELIEF: Final = 1.2
-"""So much more than the least must be free before it counts as room again. Higher: a node that
-was full waits longer for tasks."""
+"""Pressure ends when free space reaches this multiple of the threshold. A higher value keeps a
+recovered node unschedulable for longer.
+"""
 
 
 def disk_pressure(free_bytes: int, total_bytes: int, path: str, before: str) -> str:
-    """Return why the disk takes no more, in words; "" while there is room. `before` is what this
-    returned last: it stays as it is for as long as the disk is full.
+    """Return a message that describes the disk pressure, or "" if there is none.
+
+    `before` is the previous result. It is returned unchanged for as long as the pressure lasts.
     """
     factor = RELIEF if before else 1.0
     least = factor * max(MIN_RATIO * total_bytes, MIN_BYTES)

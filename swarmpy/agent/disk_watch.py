@@ -1,4 +1,4 @@
-"""Watches whether the disk of this node's engine has room for more tasks."""
+"""Monitors the engine's disk and reports disk pressure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.pb.dispatcher_pb2 import DiskReport
 log = structlog.get_logger()
 
 EVERY_S = 10.0
-"""Higher: more tasks are still placed on a node that has just run full."""
+"""With a longer interval, more tasks are scheduled on a node whose disk has just filled up."""
 
 
 class DiskWatch:
@@ -22,7 +22,7 @@ class DiskWatch:
         self._pressure = ""
 
     async def report(self, told: DiskReport | None) -> DiskReport:
-        """Return how the disk stands, once that is another than `told`; None was told nothing."""
+        """Wait until the report differs from `last_sent`, and return it."""
         while True:
             now = DiskReport(pressure=await self._look())
             if now != told:
@@ -33,11 +33,11 @@ class DiskWatch:
         try:
             space = await self._runtime.disk()
         except (SwarmPyError, OSError) as error:
-            log.warning("disk_not_looked_at", error=str(error))
+            log.warning("disk_check_failed", error=str(error))
             return self._pressure
         before = self._pressure
         if space is not None:
             self._pressure = disk_pressure(space.free_bytes, space.total_bytes, space.path, before)
         if self._pressure != before:
-            log.warning("disk_pressure", pressure=self._pressure or "there is room again")
+            log.warning("disk_pressure", pressure=self._pressure or "resolved")
         return self._pressure

@@ -1,4 +1,4 @@
-"""Watches whether this node's engine answers."""
+"""Monitors whether the container engine responds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarmpy.pb.dispatcher_pb2 import EngineReport
 log = structlog.get_logger()
 
 EVERY_S = 2.0
-"""Higher: more tasks are still placed on a node whose engine has just died."""
+"""With a longer interval, more tasks are scheduled on a node whose engine has just failed."""
 
 
 class EngineWatch:
@@ -21,7 +21,7 @@ class EngineWatch:
         self._silence = ""
 
     async def report(self, told: EngineReport | None) -> EngineReport:
-        """Return how the engine does, once that is another than `told`; None was told nothing."""
+        """Wait until the report differs from `last_sent`, and return it."""
         while True:
             now = EngineReport(silence=await self._look())
             if now != told:
@@ -29,7 +29,7 @@ class EngineWatch:
             await self._clock.sleep(EVERY_S)
 
     async def _look(self) -> str:
-        """Return why it does not answer, in the words that were found first."""
+        """Return the first error of the current outage, or "" if the engine responds."""
         before = self._silence
         try:
             await self._runtime.check()
@@ -37,5 +37,5 @@ class EngineWatch:
         except SwarmPyError as error:
             self._silence = before or error.message
         if bool(self._silence) != bool(before):
-            log.warning("engine_silence", silence=self._silence or "it answers again")
+            log.warning("engine_status_changed", status=self._silence or "responding again")
         return self._silence

@@ -1,4 +1,4 @@
-"""Answers an ExecRequest: runs a command in a task, on a call of its own.
+"""Handles an ExecRequest: runs a command in a task and streams it over a separate gRPC call.
 
 manager ──stdin──> AttachExec ──> runtime.exec ──output──> AttachExec ──> manager
 """
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 FRAMES_WAITING = 16
-"""Input read ahead of a slow command."""
+"""The number of input frames buffered for a slow command."""
 
 Input = asyncio.Queue[ExecInput]
 Call = Stream[ExecOutput, ExecInput]
 
 
 async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest) -> None:
-    """Run it until it ends or nobody listens; its last frame says how it ended."""
+    """Run the command until it exits or the call is closed. The last frame has the result."""
     call: Call = Stream(stub.AttachExec())  # type: ignore[call-arg]  # the stubs want an iterator
     stdin: Input = asyncio.Queue(FRAMES_WAITING)
     try:
@@ -40,7 +40,7 @@ async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: Exec
             await _take_input(call, stdin if request.stdin else None)
             running.cancel()
     except* SwarmPyError as errors:
-        log.debug("exec_ended", request=request.id, why=str(errors.exceptions[0]))
+        log.debug("exec_ended", request=request.id, reason=str(errors.exceptions[0]))
     finally:
         call.cancel()
 
@@ -61,8 +61,10 @@ async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input)
 
 
 async def _take_input(call: Call, stdin: Input | None) -> None:
-    """Pass input on until the manager ends the call. Nobody else reads: gRPC ends a call when
-    whoever reads it is cancelled, and a command may end before its input does.
+    """Forward input until the manager closes the call.
+
+    This must be the only reader: gRPC cancels a call when its reader is cancelled, and a command
+    may exit before its input ends.
     """
     while (given := await call.read()) is not None:
         if stdin is not None:

@@ -1,4 +1,4 @@
-"""Answers a LogRequest: the lines of some of this node's tasks, on a call of its own.
+"""Handles a LogRequest: streams the logs of local tasks over a separate gRPC call.
 
 A followed task is read until it has ended: containers that start later, later runs of a pod's
 containers, and lines written while the engine was unavailable are all included.
@@ -34,15 +34,15 @@ LINES_PER_CHUNK = 200
 POLL_S = 0.5
 """Time between two checks of a followed container that is not running."""
 LINES_WAITING = 1000
-"""Lines read ahead of a slow listener; then reading waits."""
+"""The number of lines buffered for a slow client before reading pauses."""
 
 Lines = asyncio.Queue[LogLine | str | None]
-"""A text says why lines are missing; None comes last."""
+"""A string is a warning about missing lines; None marks the end."""
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Where lines come from."""
+    """The dependencies for reading logs."""
 
     runtime: Runtime
     clock: Clock
@@ -51,7 +51,7 @@ class Source:
 
 
 async def publish_logs(stub: DispatcherAsyncStub, source: Source, request: LogRequest) -> None:
-    """Send the lines until there are no more or nobody listens."""
+    """Send log lines until they end or the call is closed."""
     lines: Lines = asyncio.Queue(LINES_WAITING)
     async with TaskGroup() as group:
         reading = group.create_task(_read_all(source, request, lines))
@@ -59,12 +59,12 @@ async def publish_logs(stub: DispatcherAsyncStub, source: Source, request: LogRe
             with errors_from_the_wire():
                 await stub.PublishLogs(_chunks(request.id, lines))
         except SwarmPyError as error:
-            log.debug("logs_ended", request=request.id, why=error.message)
+            log.debug("logs_ended", request=request.id, reason=error.message)
         reading.cancel()
 
 
 async def _chunks(request_id: str, lines: Lines) -> AsyncIterator[LogChunk]:
-    """Yield an empty chunk, which says that this node takes it up, then the lines."""
+    """Yield an empty chunk to acknowledge the request, then the lines."""
     chunk, over = LogChunk(request_id=request_id), False
     yield chunk
     while not over:
@@ -88,7 +88,7 @@ async def _read_all(source: Source, request: LogRequest, lines: Lines) -> None:
 
 
 async def _read(source: Source, task_id: str, request: LogRequest, lines: Lines) -> None:
-    """Put the lines of the container that is asked for, or of all; a plain task has only one."""
+    """Queue the lines of the requested container, or of all containers of the task."""
     asked_for = request.options.container
     starts_later = request.options.follow and _is_being_created(source.status(task_id))
     async with TaskGroup() as group:
@@ -127,7 +127,7 @@ async def _read_one(source: Source, task_id: str, options: LogOptions, lines: Li
         else:
             await _copy(source, task_id, options, lines, lambda _line: True)
     except TaskRefused as error:
-        await lines.put(f"no lines of task {task_id}: {error.message}")
+        await lines.put(f"cannot read the logs of task {task_id}: {error.message}")
     except (SwarmPyError, OSError) as error:
         log.warning("logs_not_read", task=task_id, error=str(error))
 

@@ -1,4 +1,4 @@
-"""Tells managers how tasks fare: the newest status of each, again until it is acknowledged."""
+"""Sends the latest status of each task to the leader, and resends it until acknowledged."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from swarmpy.pb.objects_pb2 import TaskStatus
 Send = Callable[[AgentMessage], Awaitable[None]]
 
 REPORTS_PER_BATCH = 500
-"""Bounds one message: some 100 bytes each."""
+"""Limits the message size; a report is about 100 bytes."""
 
 
 class Reporter:
-    """Holds at most one report per task, however long no manager answers."""
+    """Holds at most one report per task, however long the managers are unreachable."""
 
     def __init__(self) -> None:
         self._sequence = 0
         self._unacknowledged: dict[str, TaskReport] = {}
         """In the order of their sequence numbers."""
         self._sent = 0
-        """The last sequence number that this session's manager was sent."""
+        """The last sequence number sent in the current session."""
         self._wake = asyncio.Event()
 
     def report(self, task_id: str, status: TaskStatus) -> None:
@@ -36,11 +36,11 @@ class Reporter:
         self._wake.set()
 
     def forget(self, task_id: str) -> None:
-        """Managers forgot the task: nobody waits for its reports."""
+        """Drop the pending report of a task that the managers have deleted."""
         self._unacknowledged.pop(task_id, None)
 
     def acknowledged(self, sequence: int) -> None:
-        """Every report up to here is stored."""
+        """Drop the reports up to `sequence`, which the leader has stored."""
         while self._unacknowledged:
             task_id, report = next(iter(self._unacknowledged.items()))
             if report.sequence > sequence:
@@ -48,7 +48,7 @@ class Reporter:
             del self._unacknowledged[task_id]
 
     async def run(self, send: Send) -> None:
-        """Send what is not acknowledged, then whatever comes, for one session."""
+        """For one session, send all unacknowledged reports and then each new one."""
         self._sent = 0
         self._wake.set()
         while True:

@@ -1,7 +1,4 @@
-"""One conversation with a manager: from Hello until either side ends it.
-
-Records whether the agent has a session with the leader and, if not, why.
-"""
+"""Runs one dispatcher session with a manager, and tracks the agent's connection state."""
 
 from __future__ import annotations
 
@@ -84,7 +81,7 @@ class SessionState:
 
     @property
     def has_no_leader(self) -> bool:
-        """Whether managers answer, but none of them knows a leader."""
+        """Whether managers respond, but none of them knows a leader."""
         answers = [error for error in self.failures.values() if isinstance(error, NotLeader)]
         return bool(answers) and not any(error.leader for error in answers)
 
@@ -115,12 +112,12 @@ WELCOME_TIMEOUT_S = 10.0
 VOLUME_INVENTORY_SINCE = 2
 """A leader with an older dispatcher protocol version ends the session on that message."""
 REQUESTS_AT_ONCE = 64
-"""Log and exec requests that one session serves at a time; more are not taken up."""
+"""The limit on concurrent requests, such as logs and exec, per session. Others are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """Whom a session speaks for."""
+    """The agent components that a session uses."""
 
     worker: Worker
     reporter: Reporter
@@ -143,7 +140,7 @@ class Parts:
 
 
 class Session:
-    """Used once."""
+    """One session, from Hello until either side closes it. Not reusable."""
 
     def __init__(self, stub: DispatcherAsyncStub, parts: Parts) -> None:
         self.was_welcome = False
@@ -158,11 +155,11 @@ class Session:
         self._requests = asyncio.Semaphore(REQUESTS_AT_ONCE)
 
     async def run(self, hello: Hello) -> None:
-        """Speak until it breaks.
+        """Run the session until it fails.
 
         Raises:
             NotLeader: with the leader's address, if the manager knows it.
-            SwarmPyError: why it ended; another session may go better.
+            SwarmPyError: the reason for the failure; a new session may succeed.
         """
         failures: list[SwarmPyError] = []
         try:
@@ -186,7 +183,7 @@ class Session:
         raise next((error for error in failures if isinstance(error, NotLeader)), failures[0])
 
     async def _open(self, hello: Hello) -> float:
-        """Return how often to send a heartbeat."""
+        """Perform the handshake and return the heartbeat interval."""
         try:
             async with asyncio.timeout(WELCOME_TIMEOUT_S):
                 await self._call.send(AgentMessage(hello=hello))
@@ -232,7 +229,7 @@ class Session:
                 case "logs" | "exec":
                     group.create_task(self._serve(message))
                 case unknown:
-                    log.warning("message_not_understood", message=unknown)
+                    log.warning("unknown_message", message=unknown)
 
     def _hold(self, message: ManagerMessage) -> None:
         worker = self._parts.worker
@@ -244,15 +241,15 @@ class Session:
             worker.take_left(message.left.ids)
 
     async def _play(self, role: NodeRole.ValueType) -> None:
-        """Let the node take a role on, while the session goes on."""
+        """Change the node's role without interrupting the session."""
         try:
             await self._parts.on_role(role)
         except SwarmPyError as error:
-            log.warning("role_not_taken", role=NodeRole.Name(role), error=error.message)
+            log.warning("role_change_failed", role=NodeRole.Name(role), error=error.message)
 
     async def _serve(self, message: ManagerMessage) -> None:
         if self._requests.locked():
-            log.warning("request_not_served", at_once=REQUESTS_AT_ONCE)
+            log.warning("request_dropped", limit=REQUESTS_AT_ONCE)
             return
         async with self._requests:
             if message.HasField("logs"):
@@ -270,9 +267,9 @@ class Session:
             await self._parts.clock.sleep(heartbeat_s)
 
     async def _report(self, message: ManagerMessage) -> None:
-        """Answer a question about this node."""
+        """Respond to a probe, ingress or usage request."""
         if self._requests.locked():
-            log.warning("request_not_served", at_once=REQUESTS_AT_ONCE)
+            log.warning("request_dropped", limit=REQUESTS_AT_ONCE)
             return
         parts = self._parts
         async with self._requests:
@@ -289,7 +286,7 @@ class Session:
             await self._call.send(report)
 
     async def _probe(self, request: ProbeRequest) -> ProbeReport:
-        """Try the ways to all others, and meanwhile what the node does for its own."""
+        """Probe the other nodes and run the local connectivity checks, concurrently."""
         parts = self._parts
         async with TaskGroup() as group:
             trials = [parts.trials] if parts.trials else []
@@ -310,7 +307,9 @@ class Session:
     async def _tell(
         self, field: str, news: Callable[[Any], Awaitable[Any]], told: Any = None
     ) -> None:
-        """Send what `news` returns, which it does once that is another than was told last."""
+        """Send each result of `next_change`, which waits for a value that differs from its
+        argument.
+        """
         while True:
             told = await news(told)
             await self._call.send(AgentMessage(**{field: told}))

@@ -1,4 +1,4 @@
-"""A call that streams both ways, with our errors instead of gRPC's."""
+"""Wraps a bidirectional gRPC stream and translates its errors to SwarmPyError."""
 
 from __future__ import annotations
 
@@ -14,29 +14,32 @@ Received = TypeVar("Received")
 
 
 class Stream(Generic[Sent, Received]):
-    """One end of a call. Many may send; one reads, and ends the call when it is cancelled."""
+    """The client side of a call. It allows many senders but only one reader.
+
+    Cancelling the reader cancels the call.
+    """
 
     def __init__(self, call: grpc.aio.StreamStreamCall[Sent, Received]) -> None:
         self._call = call
         self._writing = asyncio.Lock()
 
     async def send(self, message: Sent) -> None:
-        """Return when there is room for more. Raises what ended the call."""
+        """Send a message, waiting for flow control. Raises the call's error if it has failed."""
         async with self._writing:
             with errors_from_the_wire():
                 try:
                     await self._call.write(message)
                 except asyncio.InvalidStateError:
-                    await self._call.read()  # the call is over: this says why
+                    await self._call.read()  # the call has ended; reading raises its error
 
     async def read(self) -> Received | None:
-        """Return the next message, None after the last. Raises what ended the call."""
+        """Return the next message, or None at the end. Raises the call's error if it has failed."""
         with errors_from_the_wire():
             message: Any = await self._call.read()
         return None if message is grpc.aio.EOF else message  # type: ignore[attr-defined]  # stubs
 
     async def finish(self) -> None:
-        """Say that nothing more is sent."""
+        """Close the sending side."""
         with errors_from_the_wire():
             await self._call.done_writing()
 

@@ -1,7 +1,7 @@
-"""The time that managers keep, as this node knows it.
+"""Estimates the managers' clock on this node.
 
-Delays travel as points in the managers' time. A node whose clock is wrong must keep them all
-the same, so it adds what has passed on its own monotonic clock to what it was told last.
+Delays are sent as timestamps on the managers' clock. To honor them even if the local clock is
+wrong, the node adds the elapsed monotonic time to the last timestamp that it received.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from swarmpy.interfaces import Clock
 
 
 class SwarmTime:
-    """Milliseconds since the Unix epoch, by the managers' clock once one was heard."""
+    """Milliseconds since the Unix epoch: by the local clock until a manager has sent its time."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -18,7 +18,7 @@ class SwarmTime:
         self._base_s = clock.monotonic()
 
     def heard(self, now_ms: int) -> None:
-        """Take over what a manager says the time is."""
+        """Adopt the time that a manager sent."""
         self._base_ms = now_ms
         self._base_s = self._clock.monotonic()
 

@@ -1,4 +1,4 @@
-"""Measures what some tasks of this node use."""
+"""Measures the resource usage of local tasks."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
 from swarmpy.task_group import TaskGroup
 
 AT_ONCE = 16
-"""An engine takes up to a second for each."""
+"""The engine takes up to a second per sample."""
 
 
 async def measure(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
-    """Return what the tasks use; one that does not run, or cannot be measured, is left out."""
+    """Return the tasks' usage, omitting those that are not running or cannot be measured."""
     places = asyncio.Semaphore(AT_ONCE)
 
     async def sample(task_id: str) -> TaskUsage | None:

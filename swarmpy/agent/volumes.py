@@ -15,10 +15,9 @@ from swarmpy.pb.objects_pb2 import Volume
 log = structlog.get_logger()
 
 RETRY_S = 2.0
-"""How long to leave a volume alone that something still holds.
+"""The delay before retrying the removal of a volume that is still in use.
 
-Longer lets data lie about that nobody wants; shorter asks the engine while a task takes its time
-to stop.
+A longer delay keeps unwanted data longer; a shorter one polls the engine more while a task stops.
 """
 INVENTORY_S = 10.0
 """Interval between listings of the volumes; a new session lists them at once."""
@@ -36,11 +35,11 @@ class Volumes:
         self._progress = asyncio.Condition()
 
     def refresh(self) -> None:
-        """Look at what is held again."""
+        """Schedule a check for volumes to remove."""
         self._due.set()
 
     async def run(self) -> None:
-        """Remove what is to be removed until cancelled."""
+        """Remove the volumes that are marked for removal, until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
@@ -52,7 +51,7 @@ class Volumes:
                 self._due.set()
 
     async def removed(self, told: VolumesRemoved | None) -> VolumesRemoved:
-        """Return which volumes are gone that managers still name, once that is not `told`."""
+        """Return the removed volumes that are still assigned, once they differ from `last_sent`."""
         async with self._progress:
             await self._progress.wait_for(lambda: self._in_words() not in (None, told))
         return self._in_words() or VolumesRemoved()
@@ -85,7 +84,7 @@ class Volumes:
         try:
             await self._runtime.remove_volume(volume)
         except SwarmPyError as error:
-            log.info("volume_not_removed", volume=volume.spec.name, why=error.message)
+            log.info("volume_not_removed", volume=volume.spec.name, reason=error.message)
             return False
         log.info("volume_removed", volume=volume.spec.name, id=volume.id)
         self._gone.add(volume.id)

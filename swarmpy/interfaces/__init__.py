@@ -1,30 +1,20 @@
-"""The places where SwarmPy touches the world. Everything else is ours.
+"""Protocols for everything outside the process: time, disk, network, containers, other nodes.
 
-Only `daemon/` and `testing/` know who implements them; each has one conformance suite in
-tests/conformance, which the fake must pass too.
+Only `daemon/` and `testing/` know the implementations. Each interface has a conformance suite,
+which tests/conformance runs on both the real implementation and the fake.
 """
 
+from swarmpy.interfaces.clock import Clock
+from swarmpy.interfaces.consensus import Consensus, Leadership, PeerNetwork, Propose, StateMachine
+from swarmpy.interfaces.dataplane import DataPlane, NameServer
+from swarmpy.interfaces.diagnostics import Asking, Place, Ways
 from swarmpy.interfaces.disk import AppendFile, Disk
 from swarmpy.interfaces.gossip import GossipPicture, Neighbour, Neighbours, ProbeResult
 from swarmpy.interfaces.ingress import Ingress
 from swarmpy.interfaces.overlay import Bridge, Overlay
 from swarmpy.interfaces.registry import ImageResolver
 from swarmpy.interfaces.runtime import Dependencies, DiskSpace, Runtime, Usage
-from swarmpy.interfaces.world import (
-    Asking,
-    Clock,
-    Consensus,
-    DataPlane,
-    Leadership,
-    NameServer,
-    PeerNetwork,
-    Place,
-    Propose,
-    RpcServer,
-    StateMachine,
-    Transport,
-    Ways,
-)
+from swarmpy.interfaces.transport import RpcServer, Transport
 
 __all__ = [
     "AppendFile",

@@ -1,4 +1,4 @@
-"""The file operations that durability rests on."""
+"""The file operations that durable storage depends on."""
 
 from __future__ import annotations
 
@@ -8,49 +8,50 @@ from typing import Protocol
 
 
 class AppendFile(Protocol):
-    """A file that only grows. OSError goes through: ENOSPC and EIO mean what they say."""
+    """An append-only file. OSError, such as ENOSPC or EIO, propagates to the caller."""
 
     def append(self, data: bytes) -> None: ...
 
     def sync(self) -> asyncio.Future[None]:
-        """Begin to make durable what was appended so far; the future is done when it is. The loop
-        runs on. A future that is cancelled tells nothing.
+        """Start flushing everything appended so far, without blocking the event loop.
+
+        The future completes when the data is durable. A cancelled future guarantees nothing.
         """
 
     def sync_now(self) -> None:
-        """Do the same while the loop waits."""
+        """Like `sync`, but block the event loop until the data is durable."""
 
     def trim(self) -> None:
-        """Let the file end with what was appended, durably; from now on it has no zeros ahead."""
+        """Durably truncate the preallocated zeros, and stop preallocating."""
 
     def close(self) -> None: ...
 
 
 class Disk(Protocol):
-    """The few file operations that durability rests on. Paths are absolute."""
+    """The file operations that durable storage depends on. Paths are absolute."""
 
     def make_dir(self, path: Path) -> None:
-        """Create with parents, mode 0700; nothing happens when it is there."""
+        """Create a directory and its parents with mode 0700, unless it exists."""
 
     def list_dir(self, path: Path) -> list[str]:
-        """Return the names in a directory, sorted; [] when it is not there."""
+        """Return the sorted names in a directory, or [] if it does not exist."""
 
     def read(self, path: Path) -> bytes:
         """Return the whole file. Raises FileNotFoundError."""
 
     def append_to(self, path: Path, ahead_bytes: int = 0) -> AppendFile:
-        """Open for append; a new file's name is durable on return.
+        """Open a file for appending. A new file's directory entry is durable on return.
 
-        Up to `ahead_bytes` of zeros may stand behind what was appended, until `trim`: what is
-        written over them is durable sooner than what makes a file longer. A file that was closed
-        or left by a crash before that ends with its zeros.
+        Up to `ahead_bytes` of zeros may be preallocated after the data, because overwriting them
+        syncs faster than extending the file. The zeros remain if the file is closed, or the process
+        crashes, before `trim`.
         """
 
     def replace(self, path: Path, data: bytes) -> None:
-        """Write a whole file so that a crash leaves the old or the new one. Mode 0600."""
+        """Write a file atomically, with mode 0600: a crash leaves the old or the new content."""
 
     def truncate(self, path: Path, size: int) -> None:
-        """Cut a file, durably."""
+        """Truncate a file durably."""
 
     def remove(self, path: Path) -> None:
-        """Remove durably; nothing happens when it is not there."""
+        """Remove a file durably, if it exists."""

@@ -1,4 +1,4 @@
-"""What gossip tells a node's daemon, and what it is told."""
+"""The interface between a node's daemon and its gossip process."""
 
 from __future__ import annotations
 
@@ -12,45 +12,46 @@ from swarmpy.pb.types_pb2 import GossipKeyRing
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """What gossip says of one node."""
+    """The state of one member, according to gossip."""
 
     member: GossipMember
     state: GossipState.ValueType
     age_s: float
-    """For so long it has been in this state."""
+    """How long the member has been in this state."""
     certain: bool
-    """False for a death that nothing but routes should follow from."""
+    """False if the member is presumed dead, but only routing may act on that."""
 
 
 @dataclass(frozen=True, slots=True)
 class GossipPicture:
-    """All that gossip knows at one moment."""
+    """The complete gossip state at one moment."""
 
     members: Mapping[str, Neighbour]
-    """By node id, this node included. Empty until gossip runs."""
+    """By node id, including this node. Empty until gossip is running."""
     endpoints: Mapping[tuple[str, str], GossipEndpoint]
-    """Of owners that are alive or suspect, by (network, task). Not to be changed."""
+    """The endpoints of alive and suspect members, by (network id, task id). Read-only."""
     table_hash: int
-    """Equal on nodes that know the same endpoints, hidden ones too."""
+    """Equal on nodes that have the same endpoints, including hidden ones."""
     health: int
-    """0 when this node's gossip does its duties in time; more: it is late itself."""
+    """Lifeguard local health score: 0 if this node keeps up, higher if it is running late."""
     malformed: int
-    """Packets and entries that were authentic and made no sense."""
+    """The number of packets and entries that were authenticated but invalid."""
     dropped: Mapping[str, int]
-    """Reason -> packets that were not taken in: "foreign", "replayed", "rate", ..."""
+    """The number of dropped packets by reason: "foreign", "replayed", "rate", ..."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """How long a question to a node and its answer took; None: no answer in time."""
+    """Round-trip times to a node; None if it did not respond in time."""
 
     datagram_s: float | None
     stream_s: float | None
 
 
 class Neighbours(Protocol):
-    """A node's part in gossip. Works without managers. Calls that return at once are kept,
-    and told again, whenever gossip starts anew.
+    """A node's gossip membership, which works without managers.
+
+    The effects of the synchronous calls are stored, and replayed whenever gossip restarts.
     """
 
     @property
@@ -58,39 +59,39 @@ class Neighbours(Protocol):
 
     @property
     def keys(self) -> GossipKeyRing:
-        """What `set_keys` was given last. Not to be changed."""
+        """The key ring last passed to `set_keys`. Read-only."""
 
     def watch(self) -> AsyncGenerator[GossipPicture, None]:
-        """Yield what is known now, then after changes, at most ten times a second.
+        """Yield the current snapshot, then one after each change, at most ten times a second.
 
-        Whoever is slow misses pictures, never the newest.
+        A slow consumer skips snapshots but always receives the latest.
         """
 
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> None:
-        """These are all endpoints of this node; owner and version are filled in."""
+        """Replace all endpoints of this node. Their owner and version are filled in."""
 
     def describe(self, *, api_address: str, term: int, leader_id: str) -> None:
-        """Tell all what this node knows of managers; `api_address` is its own, if it is one."""
+        """Announce the known leader and term, and this node's API address if it is a manager."""
 
     def set_keys(self, ring: GossipKeyRing) -> None:
-        """Seal and open packets with these from now on, and tell all which one is primary.
+        """Encrypt and decrypt packets with these keys, and announce which one is primary.
 
-        Without keys nothing is sent.
+        Nothing is sent without keys.
         """
 
     def join(self, addresses: Iterable[str]) -> None:
-        """Ask these (host:port) who is there; this node's own among them does no harm."""
+        """Join through these addresses (host:port), which may include this node's own."""
 
     def forget(self, node_id: str) -> None:
-        """A node was removed from the swarm: drop it and its endpoints for good."""
+        """Permanently drop a node that was removed from the swarm, and its endpoints."""
 
     async def leave(self) -> None:
-        """Say good-bye; return when it was said, or could not be within two seconds."""
+        """Announce that this node is leaving. Gives up after two seconds."""
 
     async def probe(self, node_id: str) -> ProbeResult:
-        """Ask one member for a sign of life, in both ways, within three seconds.
+        """Ping a member by datagram and by stream. Takes at most three seconds.
 
         Raises:
-            NotFound: gossip knows no such member.
-            Unavailable: this node's gossip does not run.
+            NotFound: gossip has no such member.
+            Unavailable: gossip is not running on this node.
         """

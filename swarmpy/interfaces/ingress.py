@@ -1,4 +1,4 @@
-"""The router of HTTP requests that a node may run."""
+"""The interface to a node's HTTP ingress router."""
 
 from __future__ import annotations
 
@@ -10,21 +10,22 @@ from swarmpy.pb.http_pb2 import IngressReport
 
 
 class Ingress(Protocol):
-    """Answers HTTP and HTTPS on this node as a table says."""
+    """Serves HTTP and HTTPS on this node according to an ingress table."""
 
     async def start(self) -> None: ...
 
     async def install(self, table: IngressTable) -> Mapping[str, str]:
-        """Have every request that begins from now on follow the table; those under way go on.
+        """Route new requests by this table. Requests in flight are not affected.
 
-        Returns, once every worker follows it, "address:port" -> why for each that is not open.
+        Returns once every worker uses the table, with an error message by "address:port" for each
+        listener that could not be opened.
         """
 
     async def answered(self) -> None:
-        """Return once no request waits for the answer of a task that has left the table."""
+        """Wait until no request is in flight to a task that was removed from the table."""
 
     async def report(self) -> IngressReport:
-        """Return how the tasks behind the routes do, and what was counted since the start."""
+        """Return the health of the backends, and the counters since the router started."""
 
     async def close(self) -> None:
-        """Take no more requests; finish those under way, 10 s at most."""
+        """Stop accepting requests, and give those in flight up to 10 s to finish."""

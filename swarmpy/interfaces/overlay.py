@@ -1,4 +1,4 @@
-"""What makes networks that reach over nodes."""
+"""The interface to the driver of overlay networks, which span nodes."""
 
 from __future__ import annotations
 
@@ -13,52 +13,57 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 
 @dataclass(frozen=True, slots=True)
 class Bridge:
-    """A node's end of an overlay, which its containers are plugged into."""
+    """The local bridge of an overlay network, to which containers are attached."""
 
     name: str
-    """Of the machine's interface."""
+    """The name of the network interface on the host."""
     mtu_bytes: int
-    """Of the containers' ends: what is larger does not reach other nodes."""
+    """The MTU for container interfaces. Larger packets do not reach other nodes."""
 
 
 class Overlay(Protocol):
     """Carries frames between the containers of a network on different nodes.
 
-    It outlives the daemon: frames go on while none runs, and the next one finds what is there.
+    Its state outlives the daemon: traffic continues while no daemon runs, and the next daemon
+    adopts the existing networks.
     """
 
     @property
     def unable(self) -> str:
-        """Why this node can make no overlay at all; empty: it can."""
+        """Why this node cannot create overlay networks; empty if it can."""
 
     @property
     def encryption(self) -> str:
-        """What encrypts overlays here, in words; empty: nothing can, or there are none."""
+        """A description of the encryption backend; empty without one, or without overlay
+        support.
+        """
 
     @property
     def public_key(self) -> bytes:
-        """What other nodes must know to reach this one on encrypted networks."""
+        """The key that other nodes need to reach this one on encrypted networks."""
 
     async def subnets(self) -> Collection[NodeSubnet]:
-        """Return what this machine has ways to without the swarm: no network may overlap."""
+        """Return the host's own routed subnets, which swarm networks must not overlap."""
 
     async def found(self) -> Collection[OverlayNetwork]:
-        """Return what is there of this node's, perhaps of an earlier life of its daemon."""
+        """Return this node's existing overlay networks, including those of a previous daemon."""
 
     async def try_tunnel(self) -> Mapping[str, float | None]:
-        """Ask all nodes that encrypted networks reach for an answer by the encrypted way.
+        """Ping every peer of the encrypted networks through the encrypted tunnel.
 
-        Returns: data address -> seconds until it came; None: none came within one.
+        Returns the round-trip time in seconds by data address; None after a timeout of one second.
         """
 
     async def install(
         self, networks: Collection[OverlayNetwork], *, keep_others: bool = False
     ) -> Mapping[str, Bridge | str]:
-        """Make these, mend what somebody changed, and remove all others of this node's, unless
-        they are kept. Nothing that is not this node's is touched.
+        """Create or repair these networks, and remove this node's others unless `keep_others`.
 
-        Returns: network id -> its bridge, or why there is none and what to do. A network that is
-        left out is a bridge of the engine's own, which all nodes of that engine share.
+        Interfaces that do not belong to this node are never modified.
+
+        Returns, by network id, the bridge or an error message with a remedy. A network that is
+        missing from the result uses a bridge created by the engine, shared by all nodes on that
+        engine.
         """
 
     async def claim_task_ports(self, address: str) -> bool:
@@ -68,9 +73,9 @@ class Overlay(Protocol):
         """
 
     async def install_task_ports(self, ports: TaskPorts, *, repair: bool = False) -> str:
-        """Install this state after a successful claim. With `repair`, undo what others changed.
+        """Install this state after a successful claim. With `repair`, undo outside changes.
 
-        Returns: why it failed; empty on success.
+        Returns an error message, or "" on success.
         """
 
     def release_task_ports(self) -> None:

@@ -1,4 +1,4 @@
-"""What runs containers: an engine, processes of the machine, or a make-believe."""
+"""The interface to a container runtime: the Docker Engine, host processes, or a fake."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ from swarmpy.pb.types_pb2 import FileReference
 
 @dataclass(frozen=True, slots=True)
 class Dependencies:
-    """What a task's spec refers to, by id."""
+    """The objects that a task's spec refers to, by id."""
 
     configs: Mapping[str, Config]
     secrets: Mapping[str, Secret]
     networks: Mapping[str, Network]
     volumes: Mapping[str, Volume] = field(default_factory=dict)
-    """By what the task's mounts call them; a mount of no such volume is the node's own."""
+    """By mount source. A source that is not listed is a node-local volume."""
     newest: Mapping[str, str] = field(default_factory=dict)
-    """`file_versions.newest_id` -> id, for what the task follows in place."""
+    """Maps `newest_id` to the current version's id, for files that are updated in place."""
     values: Mapping[str, str] = field(default_factory=dict)
-    """For the templates of its files."""
+    """The template context for the task's configs and secrets."""
     bridges: Mapping[str, Bridge] = field(default_factory=dict)
-    """Network id -> what to plug into, of each overlay that this node has an end of."""
+    """The local bridge of each overlay network, by network id."""
     registries: Mapping[str, RegistryCredential] = field(default_factory=dict)
-    """Registry -> how to log in there."""
+    """Credentials by registry."""
 
     def find(self, kind: str, reference: FileReference) -> ConfigSpec | SecretSpec | None:
-        """Return what a reference to a "config" or "secret" means now."""
+        """Return the current target of a reference; `kind` is "config" or "secret"."""
         rows: Mapping[str, Config | Secret] = self.configs if kind == "config" else self.secrets
         row_id = reference.id
         if is_live(reference):
@@ -54,17 +54,17 @@ class Dependencies:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What containers use now."""
+    """The resource usage of one or more containers."""
 
     cpu_seconds: float
     memory_bytes: int
     pids: int
     received_bytes: int = 0
-    """So far, in a network namespace of their own."""
+    """Cumulative, and only counted in a private network namespace."""
     sent_bytes: int = 0
 
     def __add__(self, other: Usage) -> Usage:
-        """Return what two of one task use together: their network is one."""
+        """Add the usage of two containers of one task, which share their network counters."""
         return Usage(
             self.cpu_seconds + other.cpu_seconds,
             self.memory_bytes + other.memory_bytes,
@@ -76,7 +76,7 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class DiskSpace:
-    """What a file system holds."""
+    """The size and free space of a file system."""
 
     path: str
     free_bytes: int
@@ -84,54 +84,54 @@ class DiskSpace:
 
 
 class Runtime(Protocol):
-    """Runs one task's containers. Every call is idempotent: after a crash the agent calls
-    again without knowing how far the last call got. Containers belong to one node: two
-    runtimes with different node ids may share an engine and never see each other's.
+    """Runs the containers of tasks.
 
-    `container` names one of a pod's (core.pod); "" is the only one of a plain task, the first one
-    of a pod's, or, where something ends, all of the task.
+    Every call is idempotent, because after a crash the agent repeats it without knowing how far it
+    got. Containers belong to one node: runtimes with different node ids can share an engine without
+    seeing each other's containers.
+
+    `container` is the name of a container in a pod. "" means the only container of a plain task or
+    the first container of a pod; when stopping, it means all containers of the task.
     """
 
     async def describe(self) -> NodeDescription:
-        """Return what the engine and its machine are.
+        """Describe the engine and its host.
 
         Raises:
-            EngineUnavailable: it does not answer.
+            EngineUnavailable: the engine does not respond.
         """
 
     async def check(self) -> None:
-        """Return when the engine answers, however much it has to do; fail within seconds.
+        """Ping the engine. Succeeds however busy the engine is, or fails within seconds.
 
         Raises:
-            EngineUnavailable: it does not answer.
+            EngineUnavailable: the engine does not respond.
         """
 
     async def disk(self) -> DiskSpace | None:
-        """Return the room where images and containers are kept; None when it is not on this
-        machine.
-        """
+        """Return the disk space for images and containers; None if the engine is remote."""
 
     async def containers(self) -> list[Container]:
-        """Return every container of this node, also those that have ended."""
+        """Return all containers of this node, including exited ones."""
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
-        """Fetch the images unless they are present, and create the containers.
+        """Pull any missing images and create the containers.
 
         Raises:
-            ImageMissing: no registry has the image.
-            TaskRefused: the engine refuses the spec; trying again will not help.
-            EngineUnavailable: it did not answer in time; trying again may help.
+            ImageMissing: an image cannot be pulled.
+            TaskRefused: the engine rejects the spec; a retry will not help.
+            EngineUnavailable: the engine did not respond in time; a retry may help.
         """
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
-        """Let the files of a prepared task that change in place be what they now are: all those
-        of one directory at once, while its container runs on. Nothing happens without one.
+        """Update the live configs and secrets of a prepared task without restarting it.
 
-        Raises: as `prepare`.
+        Each directory is updated atomically. Does nothing if the task has no container. Raises the
+        same errors as `prepare`.
         """
 
     def progress(self, task_id: str) -> str:
-        """Return what `prepare` waits for now, for people; "" when that takes no time."""
+        """Return a status message on what `prepare` is waiting for, or ""."""
 
     async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
         """Return the running containers of other tasks that have the service name and slot of a
@@ -143,28 +143,28 @@ class Runtime(Protocol):
         """
 
     async def start(self, task_id: str, container: str = "") -> Container:
-        """Start what was never started, and return what runs now, with the ports it answers on."""
+        """Start a container unless it was started before; return its state and bound ports."""
 
     async def restart(self, task_id: str, container: str) -> Container:
-        """Start a container of a pod that has ended again; one that runs is left alone."""
+        """Restart an exited container of a pod. Does nothing if it is running."""
 
     async def inspect(self, task_id: str) -> Container | None:
         """Return the container of a plain task."""
 
     async def inspect_pod(self, task_id: str) -> Mapping[str, Container]:
-        """Return the containers of a pod by name; the sandbox is one where there is any."""
+        """Return the containers of a pod by name, including the sandbox if there is one."""
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
-        """Return once the container has ended or is gone."""
+        """Wait until the container has exited or no longer exists."""
 
     def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
-        """Yield the container whenever its health changes, beginning with now, until it ends."""
+        """Yield the container's state now and after each health change, until it exits."""
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
-        """Send its stop signal; kill after the grace. Return when it has ended."""
+        """Send the stop signal, kill after the grace period, and wait for the exit."""
 
     async def remove(self, task_id: str) -> None:
-        """Kill if needed and forget, with its anonymous and ephemeral volumes."""
+        """Force-remove the task's containers, with their anonymous and ephemeral volumes."""
 
     async def volume_ids(self) -> frozenset[str]:
         """Return the ids of the pinned and slot volumes whose data is here, whichever node created
@@ -175,22 +175,23 @@ class Runtime(Protocol):
         """
 
     async def remove_volume(self, volume: Volume) -> None:
-        """Remove a volume of this node and what is in it; containers that have ended and would
-        keep it are removed with it. Nothing happens where there is none.
+        """Remove a volume and its data, and any exited containers that still use it.
+
+        Does nothing if the volume does not exist on this node.
 
         Raises:
-            WrongState: a container runs with it.
-            EngineUnavailable: the engine does not answer, or cannot do it now.
+            WrongState: a running container uses the volume.
+            EngineUnavailable: the engine does not respond, or cannot remove it now.
         """
 
     def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
-        """Yield lines, those of each container in order; `options.container` names one.
+        """Yield log lines, in order per container. `options.container` selects a container.
 
-        Those that are followed end when the container does.
+        A followed stream ends when the container exits.
         """
 
     async def usage(self, task_id: str) -> Usage:
-        """Return what all containers of the task use together."""
+        """Return the total resource usage of the task's containers."""
 
     def exec(
         self,
@@ -200,12 +201,14 @@ class Runtime(Protocol):
         tty: bool,
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
-        """Run argv in the container; the last item carries the exit code. Without argv it is what
-        the container itself runs, from its first output on; whether that has a terminal is said.
+        """Run `argv` in the container and yield its output; the last item has the exit code.
+
+        With an empty `argv`, attach to the container's main process and replay its output from the
+        start. The container's spec then decides whether there is a terminal.
 
         Raises:
-            WrongState: the container does not run.
-            TaskRefused: it could not be run, e.g. there is no such program.
+            WrongState: the container is not running.
+            TaskRefused: the command could not be run, for example because it does not exist.
         """
 
     async def close(self) -> None: ...

@@ -1,1 +1,1 @@
-"""Containers: the Docker Engine, or plain processes where there is none."""
+"""Container runtimes: the Docker Engine, or host processes on nodes without an engine."""

@@ -1,4 +1,4 @@
-"""How much room a file system has."""
+"""Measures the free space of a file system."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from swarmpy.interfaces import DiskSpace
 
 
 def disk_space(path: str) -> DiskSpace:
-    """Return the room of the file system that `path` is on. Raises OSError."""
+    """Return the size and free space of the file system that contains `path`. Raises OSError."""
     usage = shutil.disk_usage(path)
     return DiskSpace(path, usage.free, usage.total)

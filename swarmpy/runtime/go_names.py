@@ -1,4 +1,4 @@
-"""Names of machines as Go says them, which is how images and constraints name platforms."""
+"""Translates CPU architectures to Go's names, which images and placement constraints use."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686"
 
 
 def go_architecture(machine: str) -> str:
-    """Return Go's name for what `uname -m` says."""
+    """Return the GOARCH name for the output of `uname -m`."""
     return _ARCHITECTURES.get(machine, machine)

@@ -1,4 +1,4 @@
-"""Counts the results of health checks, as Docker does. Pure: whoever runs the checks feeds it.
+"""Derives a container's health from health check results, as Docker does. Performs no I/O.
 
 Source: https://docs.docker.com/reference/dockerfile/#healthcheck
 """
@@ -31,7 +31,7 @@ class Schedule:
 
 
 def schedule_of(check: HealthCheck) -> Schedule | None:
-    """Return how to check; None when there is nothing to check."""
+    """Return the check's schedule, or None if the check is disabled or empty."""
     match list(check.test):
         case ["CMD", *argv] if argv:
             words = tuple(argv)
@@ -52,12 +52,12 @@ def schedule_of(check: HealthCheck) -> Schedule | None:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """What the checks say so far."""
+    """The health state after the checks so far."""
 
     healthy: bool = False
     """The last check passed."""
     unhealthy: bool = False
-    """As many checks in a row failed as the retries allow."""
+    """The consecutive failures have reached the retry limit."""
     failures: int = 0
 
     def after(self, schedule: Schedule, *, passed: bool, up_s: float) -> Health:

@@ -1,4 +1,4 @@
-"""What a machine has that no engine counts: numbers for processes, and GPUs."""
+"""Detects the host resources that engines do not report: process ids and GPUs."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ PROC = Path("/proc")
 
 
 def host_counts(proc: Path = PROC) -> dict[str, int]:
-    """Return kinds of generic resources, and how many of each the machine has.
+    """Return the host's generic resources, as counts by kind.
 
-    Source: https://docs.kernel.org/admin-guide/sysctl/kernel.html#pid-max; a directory for each
-    GPU is what NVIDIA's driver makes.
+    The NVIDIA driver creates one directory per GPU. Source for pids:
+    https://docs.kernel.org/admin-guide/sysctl/kernel.html#pid-max
     """
     counts = {"pids": int((proc / "sys/kernel/pid_max").read_text())}
     gpus = len(list((proc / "driver/nvidia/gpus").glob("*")))

@@ -1,13 +1,14 @@
-"""Keeps what a task is shown of configs and secrets, for as long as the task is on this node.
+"""Writes a task's configs and secrets to the node, for as long as the task is assigned.
 
-A file of its own is a file; a directory that is mounted as a whole holds one link per file:
+A single file is written as is. A directory that is mounted as a whole has one symlink per file:
 
     app.conf -> ..data/app.conf        ..data -> ..1        ..1/app.conf
 
-so that all files of it change at once, when `..data` is renamed over, while a container runs.
-Source: Kubernetes, pkg/volume/util/atomic_writer.go. All is kept in memory (a tmpfs) where the
-machine has one; without one, no secret is taken. How a task gets to see them is its runtime's
-business: docker mounts each, a process finds links below one tree.
+Replacing `..data` by a rename then updates all files atomically while the container runs. Source:
+Kubernetes, pkg/volume/util/atomic_writer.go.
+
+Files are stored on a tmpfs if the host has one; otherwise tasks with secrets are rejected. The
+Docker runtime bind-mounts each file, and the process runtime links them into one directory tree.
 """
 
 from __future__ import annotations
@@ -35,27 +36,28 @@ SHARED_MEMORY = Path("/dev/shm")  # noqa: S108  the tmpfs of glibc's shm_open
 
 @dataclass(frozen=True, slots=True)
 class KeptFile:
-    """One file, or one directory of files, of a task."""
+    """A file or directory on the host that is exposed to a task."""
 
     target: str
-    """Where the task wants to see it."""
+    """The path that the task sees."""
     path: Path
-    """Where it is."""
+    """The path on the host."""
 
 
 def keep_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> list[KeptFile]:
-    """Write all configs and secrets of a container below `root`, which is made with mode 0700, so
-    only root and the node's own user get at the files. Owner and mode of each file are as its
-    reference says; the owner only where this node runs as root.
+    """Write all configs and secrets of a container below `root`.
+
+    `root` is created with mode 0700, so only root and the daemon's user can reach the files. Each
+    file gets the mode of its reference, and also the owner if the daemon runs as root.
 
     Raises:
-        TaskRefused: one is missing, its target leads out of the tree, or a secret would be
-            written to a disk.
+        TaskRefused: an object is missing, a target is outside `root`, or a secret would be
+            written to disk.
     """
     files = shown_files(spec, needs.find, needs.values)
     if any(file.secret for file in files) and not is_memory(root):
         raise TaskRefused(
-            f"secrets are kept in memory only, and {root} is on a disk",
+            f"secrets must be stored in memory, but {root} is on disk",
             remedy=f"mount a tmpfs at {SHARED_MEMORY} on this node",
         )
     alone = [_write_alone(root, file) for file in files if not file.directory]
@@ -63,17 +65,14 @@ def keep_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> list[Kep
 
 
 def refresh_files(spec: ContainerSpec, needs: Dependencies, root: Path) -> None:
-    """Let the directories that change in place hold what they now should: each at once.
-
-    Raises: as `keep_files`.
-    """
+    """Atomically update each directory that has live files. Raises like `write_files`."""
     files = shown_files(spec, needs.find, needs.values)
     live = {file.directory for file in files if file.live}
     _write_directories(root, [file for file in files if file.directory in live])
 
 
 def link_below(root: Path, files: Iterable[KeptFile]) -> None:
-    """Show files that are kept elsewhere below `root`, by links."""
+    """Create a symlink below `root` for each file that is stored elsewhere."""
     for file in files:
         shown = _below(root, file.target)
         if shown == file.path:
@@ -84,9 +83,9 @@ def link_below(root: Path, files: Iterable[KeptFile]) -> None:
 
 
 def memory_directory(node_id: str, fallback: Path) -> Path:
-    """Return a directory whose files never reach a disk, or `fallback` where there is none.
+    """Return a directory on a tmpfs, or `fallback` if there is none.
 
-    No two nodes of a machine share one, not even when two swarms on it use the same id.
+    It is unique to the node, even if two swarms on the host use the same node id.
     """
     if is_memory(SHARED_MEMORY) and os.access(SHARED_MEMORY, os.W_OK):
         place = hashlib.sha256(os.fsencode(fallback.absolute())).hexdigest()[:8]
@@ -96,7 +95,7 @@ def memory_directory(node_id: str, fallback: Path) -> Path:
 
 @functools.cache
 def is_memory(path: Path) -> bool:
-    """Say whether what is written there stays in memory."""
+    """Return whether `path` is on a memory-backed file system."""
     mounts = {Path(one.mountpoint): one.fstype for one in psutil.disk_partitions(all=True)}
     place = next((one for one in (path, *path.parents) if one in mounts), None)
     return place is not None and mounts[place] in MEMORY
@@ -110,7 +109,7 @@ def forget_files(*trees: Path) -> None:
 def _below(root: Path, target: str) -> Path:
     path = Path(os.path.normpath(root / target.lstrip("/")))
     if not path.is_relative_to(root) or path == root:
-        raise TaskRefused(f"file target {target!r} leads out of its tree")
+        raise TaskRefused(f"file target {target!r} is outside the task's directory")
     return path
 
 
@@ -140,7 +139,7 @@ def _write_directories(root: Path, files: Iterable[ShownFile]) -> list[KeptFile]
 
 
 def _is_there(path: Path, wanted: Mapping[str, ShownFile]) -> bool:
-    """Say whether a directory holds these files already, and no others."""
+    """Return whether a directory already contains exactly these files."""
     data = path / DATA
     if not data.exists() or {one.name for one in data.iterdir()} != set(wanted):
         return False
@@ -151,7 +150,7 @@ def _is_there(path: Path, wanted: Mapping[str, ShownFile]) -> bool:
 
 
 def _swap(path: Path, wanted: Mapping[str, ShownFile]) -> None:
-    """Let a directory hold these files. Whoever reads them sees all old ones or all new ones."""
+    """Replace a directory's files atomically: readers see all old or all new files."""
     data = path / DATA
     before = data.readlink() if data.is_symlink() else None
     number = 1 + max((int(one.name[2:]) for one in path.glob("..[0-9]*")), default=0)

@@ -1,4 +1,4 @@
-"""What a volume is called on its node."""
+"""Maps swarm volumes to their names on a node."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 
 
 def volume_name(volume: Volume) -> str:
-    """Return the engine's name of a volume.
+    """Return the engine's name for a volume.
 
-    A node's own is called as its mounts say, as Swarm does. Of all others there is one in the
-    swarm: nodes that share an engine, and volumes made anew under an old name, do not meet.
+    A node-scoped volume keeps its own name, as in Swarm. Other volumes are unique in the swarm and
+    get their id as a suffix, so that there are no collisions between nodes that share an engine or
+    with an earlier volume of the same name.
     """
     if volume.spec.scope == VOLUME_SCOPE_NODE:
         return volume.spec.name

@@ -1,4 +1,4 @@
-"""Keeps what managers tell corrected by what neighbours tell (heard.py), change by change."""
+"""Incrementally merges the managers' service endpoints with those learned through gossip."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ NOT_READY: Final = frozenset({GOSSIP_HEALTH_STARTING, GOSSIP_HEALTH_UNHEALTHY})
 
 @dataclass(slots=True)
 class _Known:
-    """One task, for as long as managers or neighbours tell of it."""
+    """The state of one task, kept while the managers or gossip list it."""
 
     balancer_ids: set[str] = field(default_factory=set)
     endpoints: dict[str, GossipEndpoint] = field(default_factory=dict)
-    """Where it is ready, by network."""
+    """The task's ready endpoints, by network id."""
     was_told: bool = False
     was_heard: bool = False
 
 
 class Corrections:
-    """Only those balancers are looked at anew that a change is about."""
+    """Recomputes only the load balancers that a change affects."""
 
     def __init__(self) -> None:
         self.hosts: Mapping[str, str] = {}
-        """As in `Heard`."""
+        """Node addresses by node id."""
         self._away: Collection[str] = frozenset()
         self._endpoints: Mapping[Key, GossipEndpoint] = {}
         self._told: Mapping[str, ServiceEndpoints] = {}
@@ -47,7 +47,7 @@ class Corrections:
         hosts: Mapping[str, str],
         away: Collection[str],
     ) -> None:
-        """Take in all that neighbours tell now."""
+        """Apply the complete current gossip state."""
         if (hosts, away) != (self.hosts, self._away):
             self._due.update(self._told)
         changed = changed_keys(self._endpoints, endpoints)
@@ -57,7 +57,7 @@ class Corrections:
         self._endpoints, self.hosts, self._away = endpoints, hosts, away
 
     def of(self, told: Mapping[str, ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
-        """Return all that managers tell now, by id, as corrected."""
+        """Return the managers' current load balancers, by id, corrected by gossip."""
         left: set[str] = set()
         for balancer_id in changed_keys(self._told, told):
             self._due.add(balancer_id)
@@ -67,7 +67,7 @@ class Corrections:
             for task_id in tasks_of(told[balancer_id]) if balancer_id in told else ():
                 known = self._known(task_id)
                 known.balancer_ids.add(balancer_id)
-                if not known.was_told:  # its own service may have taken it in by hearsay
+                if not known.was_told:  # its service may have added it from gossip alone
                     self._due.update(one.service_id for one in known.endpoints.values())
                 known.was_told = True
         self._forget(left)
@@ -108,7 +108,7 @@ class Corrections:
         return self._tasks[task_id]
 
     def _forget(self, task_ids: Collection[str]) -> None:
-        """Forget those of them that nobody tells of any more."""
+        """Drop those of the tasks that neither the managers nor gossip list any more."""
         for task_id in task_ids:
             known = self._tasks[task_id]
             if not known.balancer_ids and not known.endpoints:

@@ -1,6 +1,7 @@
-"""Tries what this node's containers and clients meet here: see `core.trials`.
+"""Runs this node's part of `swarmpy net doctor`.
 
-Asks every node that this one's gossip knows for a sign of life, and tries the way to it.
+It probes the path to every gossip member, and checks DNS, VIPs and published ports as local
+containers and clients use them. core/network/connectivity.py plans those checks.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ AT_ONCE = 32
 async def probe_all(
     neighbours: Neighbours, ways: Ways | None, request: ProbeRequest, own_id: str
 ) -> ProbeReport:
-    """Return how long every other node took to answer, dead ones too; with `ways`,
-    also what of `request.targets` can be reached, and the size of packets.
+    """Return the round-trip time to every other node, including dead ones.
+
+    With a `path_prober`, also probe the ports in `request.targets` and the path MTU.
     """
     places = asyncio.Semaphore(AT_ONCE)
     ports: dict[str, list[ProbeTarget]] = defaultdict(list)
@@ -84,12 +86,12 @@ async def _measure(ways: Ways, gossip_address: str, probed: NodeProbe) -> None:
 
 
 ENGINE_S = 1.0
-"""How long the engine may take to say where a container is."""
+"""The timeout for looking up a container's pid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Trials:
-    """Everything is tried at once."""
+    """Runs all local connectivity checks concurrently."""
 
     asking: Asking
     runtime: Runtime
@@ -97,10 +99,10 @@ class Trials:
     names: Names | None
     networks: Mapping[str, Network]
     host: str
-    """Where published ports answer."""
+    """The address that published ports listen on."""
 
     async def run(self, request: ProbeRequest, own_id: str) -> NodeProbe:
-        """Return how the node answers its own: a port for each question."""
+        """Run the checks and return one `PortProbe` for each."""
         trials, untried = trials_of(self._traffic(request))
         ends = {trial.end for trial in trials if trial.end is not None}
         async with TaskGroup() as group:
@@ -132,7 +134,7 @@ class Trials:
         )
 
     async def _pid(self, end: End) -> int:
-        """Return a process that is where a task is; 0 when the engine tells of none."""
+        """Return the pid of a process in the task's network namespace, or 0 if there is none."""
         try:
             async with asyncio.timeout(ENGINE_S):
                 pod = await self.runtime.inspect_pod(end.task_id)
@@ -142,9 +144,9 @@ class Trials:
         return max((one.pid for one in (*pod.values(), alone) if one is not None), default=0)
 
     async def _try(self, trial: Trial, pid: int) -> PortProbe | str:
-        """Return what came of it, or why it could not be tried."""
+        """Return the check's result, or the reason why it could not run."""
         if trial.end is not None and not pid:
-            return f"the engine tells of no container that runs at {trial.end.address}"
+            return f"the engine reports no running container at {trial.end.address}"
         place = Place(trial.end.address if trial.end else trial.host, pid)
         address = join_address(trial.host, trial.port)
         tried = PortProbe(address=address, purpose=trial.purpose, about=trial.about)
@@ -158,19 +160,19 @@ class Trials:
         except Unavailable as error:
             return error.message
         if trial.purpose == VIRTUAL and tried.error == REFUSED:
-            tried.error = ""  # by a task, so the way to it is open
+            tried.error = ""  # a task refused the connection, so the VIP works
         if not tried.error:
             tried.stream_s = loop.time() - began
         return tried
 
     async def _look_up(self, trial: Trial, place: Place) -> str:
-        """Return "" when a name server knows what the node does, else what it says instead."""
+        """Return "" if the DNS server returns an expected address, otherwise an error message."""
         try:
             said = await self.asking.look_up(place, trial.host, trial.port, trial.name)
         except NotFound as error:
             return error.message
         if trial.means and said.isdisjoint(trial.means):
-            return f"{trial.name} is {_listed(said)} there, and not {_listed(trial.means)}"
+            return f"{trial.name} resolves to {_listed(said)}, expected {_listed(trial.means)}"
         return ""
 
 

@@ -1,4 +1,4 @@
-"""Keeps the node's name server told of what the node knows, and open where its tasks ask."""
+"""Keeps the node's DNS server up to date, and listening on the networks of local tasks."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 log = structlog.get_logger()
 
 CHECK_S = 1.0
-"""How often it is tried to serve what is not, or what another node of the engine serves now."""
+"""The interval for retrying gateways that failed or that another node on the engine serves."""
 
 
 class Names:
-    """Works without managers: what they said last stays true, as corrected by neighbours."""
+    """Works without managers: their last state stays in effect, corrected by gossip."""
 
     def __init__(
         self,
@@ -37,21 +37,21 @@ class Names:
         *,
         domain: str = DOMAIN,
     ) -> None:
-        """`networks` are those that managers told of, and may change."""
+        """`networks` are the assigned networks by id, kept up to date by the worker."""
         self.on_faults: Callable[[], None] = lambda: None
-        """Called when `faults` has changed."""
+        """Called when `errors` has changed."""
         self.faults: Mapping[str, str] = {}
-        """Network id -> why names are not answered there."""
+        """Why DNS is not served on a network, by network id."""
         self.makes_overlays = False
-        """Whether tasks of other nodes can be reached on the overlays of this node's tasks."""
+        """Whether tasks on other nodes are reachable over overlay networks."""
         self.has_virtual_addresses = False
-        """Whether this node carries what is sent to services' own addresses."""
+        """Whether the data plane supports VIPs."""
         self.has_virtual_ports = False
-        """Likewise, of load balancers that name their ports."""
+        """Whether it supports the VIPs of load balancers with explicit ports."""
         self.book: Book | None = None
-        """What is answered from; None before managers have told."""
+        """The zone being served; None until the managers have sent assignments."""
         self.tasks: list[Task] = []
-        """Those here that may ask."""
+        """The local tasks that can send queries."""
         self._server = server
         self._node_id = node_id
         self._address = address
@@ -63,12 +63,12 @@ class Names:
         self._changed = asyncio.Event()
 
     def follow(self, services: Mapping[str, ServiceEndpoints], hosts: Mapping[str, str]) -> None:
-        """Take in what the node knows of services now; `hosts`: node id -> address."""
+        """Set the current service endpoints, and the node addresses by node id."""
         self._services, self._hosts = services, hosts
         self._changed.set()
 
     def take(self, tasks: Iterable[Task]) -> None:
-        """Take in which tasks are here. A network's gateway comes with the first container."""
+        """Set the local tasks. A network's gateway exists only once it has a container."""
         self.tasks = [
             task
             for task in tasks
@@ -77,7 +77,7 @@ class Names:
         self._changed.set()
 
     async def run(self) -> None:
-        """Keep the server as it should be, until cancelled."""
+        """Keep the DNS server up to date until cancelled."""
         while True:
             if self._changed.is_set():
                 self._changed.clear()
@@ -96,7 +96,7 @@ class Names:
 
     def _install(self) -> None:
         if self._services is None or not self._networks:
-            return  # not told yet: an empty book would say that there are no names
+            return  # no assignments yet: an empty zone would deny that any name exists
         spanning = {
             key
             for key, one in self._networks.items()
@@ -113,7 +113,7 @@ class Names:
         self._server.install(self.book)
 
     def _gateways(self) -> dict[str, str]:
-        """Return network id -> address that its containers ask, for those of tasks here."""
+        """Return the gateway address of each network with a local task, by network id."""
         return {
             one.network_id: gateway_of(str(ipaddress.ip_interface(one.address).network))
             for task in self.tasks
@@ -126,7 +126,7 @@ class Names:
             return
         for network_id, why in faults.items():
             if self.faults.get(network_id) != why:
-                log.warning("names_not_served", network=network_id, why=why)
+                log.warning("dns_not_served", network=network_id, reason=why)
         self.faults = faults
         self.on_faults()
 

@@ -1,4 +1,4 @@
-"""Tells this node's neighbours where its tasks answer, and its routes what neighbours tell."""
+"""Announces local task endpoints through gossip, and applies those of other nodes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ AWAY = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 
 
 class Neighbourhood:
-    """Works whether a manager answers or not."""
+    """Connects gossip to the node's routes and overlay networks. Works without managers."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class Neighbourhood:
         names: Names | None = None,
         itself: Collection[GossipEndpoint] = (),
     ) -> None:
-        """`itself` is what neighbours are to know of the node, whatever runs there."""
+        """`node_endpoints` describe the node itself, and are announced whatever tasks it runs."""
         self._neighbours = neighbours
         self._worker = worker
         self._hearing = Hearing(routes, overlays)
@@ -51,7 +51,7 @@ class Neighbourhood:
             self._task_ports.on_ready = lambda: self._announce(worker.tasks())
 
     async def run(self) -> None:
-        """Tell and hear until cancelled."""
+        """Send and receive updates until cancelled."""
         async with TaskGroup() as group:
             group.create_task(self._tell())
             group.create_task(self._hear())
@@ -83,7 +83,7 @@ class Neighbourhood:
 
 
 class Hearing:
-    """Passes on what gossip knows."""
+    """Applies gossip snapshots to the routes and overlay networks."""
 
     def __init__(self, routes: Routes, overlays: Overlays) -> None:
         self._routes = routes
@@ -104,16 +104,20 @@ class Hearing:
         self._overlays.hear(picture)
 
     def _log(self, picture: GossipPicture) -> None:
-        """Log whose tasks get no traffic from here any more, and who is back."""
+        """Log the nodes that were removed from routing or have returned to it."""
         before, self._away = self._away, _away(picture)
         for node_id in sorted(self._away - before):
-            log.info("neighbour_away", node=node_id, ago_s=round(picture.members[node_id].age_s, 3))
+            log.info(
+                "gossip_member_down", node=node_id, ago_s=round(picture.members[node_id].age_s, 3)
+            )
         for node_id in sorted(before - self._away):
-            log.info("neighbour_back", node=node_id)
+            log.info("gossip_member_up", node=node_id)
 
     def _reached(self, picture: GossipPicture) -> Mapping[str, str]:
-        """Return where the way between nodes ends, by node: also at those whose daemon is down.
-        Their kernels still send clients on, who wait for an answer.
+        """Return the routing mesh tunnel address of each node, by node id.
+
+        Nodes whose daemon is down are included: their kernels still forward client traffic, which
+        needs a return path.
         """
         down = {node for node, one in picture.members.items() if one.state == GOSSIP_STATE_DEAD}
         self._ends = {node: end for node, end in self._ends.items() if node in down} | {

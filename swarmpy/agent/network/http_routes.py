@@ -1,4 +1,4 @@
-"""Turns the routes that managers tell of into what this node's ingress router answers."""
+"""Builds the ingress table from the assigned HTTP routes and installs it in the router."""
 
 from __future__ import annotations
 
@@ -17,57 +17,57 @@ from swarmpy.pb.objects_pb2 import Route
 log = structlog.get_logger()
 
 RETRY_S = 5.0
-"""How long a port that somebody else holds is left alone."""
+"""The delay before retrying a port that is in use."""
 Closed = Mapping[tuple[str, int], str]
-"""Protocol and port -> why it is not open."""
+"""Why a port could not be opened, by protocol and port."""
 
 
 class HttpRoutes:
-    """The router runs for as long as there are routes. They stay while no manager answers."""
+    """Runs the router while routes exist. Routes stay in effect without managers."""
 
     def __init__(self, ingress: Ingress | None, node_id: str) -> None:
-        """Without an ingress the node is told of no routes, and nothing is done."""
+        """If `ingress` is None, the node receives no routes and this object does nothing."""
         self._ingress = ingress
         self._tables = Tables(node_id)
         self.routes: dict[str, Route] = {}
-        """Changed by the worker, as are the certificates; then `follow` is called."""
+        """The worker updates this and `certificates`; `set_services` is called afterwards."""
         self.certificates: dict[str, ServerCertificate] = {}
         self.closed: Closed = {}
         self.on_closed: Callable[[], None] = lambda: None
-        """Called when other ports are closed than before."""
+        """Called when `closed` has changed."""
         self._told: Collection[ServiceEndpoints] = ()
         self._told_index = 0
         self._index = 0
-        """Of what the router answers by."""
+        """The store index of the installed table."""
         self._followed = asyncio.Condition()
         self._installed: IngressTable | None = None
-        """None while the router does not run."""
+        """None while the router is not running."""
         self._news = asyncio.Event()
 
     def follow(self, told: Collection[ServiceEndpoints], index: int) -> None:
-        """Have the routes lead to these services' tasks, as the store was at an index."""
+        """Route to the tasks of these services, which reflect the store at `index`."""
         self._told, self._told_index = told, index
         self._news.set()
 
     async def until(self, index: int) -> None:
-        """Return once no request is routed by what was told before this index."""
+        """Wait until new requests are routed by the state at `index` or later."""
         if self._ingress is not None:
             async with self._followed:
                 await self._followed.wait_for(lambda: self._index >= index)
 
     async def answered(self) -> None:
-        """Return once no request waits for the answer of a task that has left the routes."""
+        """Wait until no request is in flight to a task that was removed from the routes."""
         if self._ingress is not None and self._installed is not None:
             await self._ingress.answered()
 
     async def report(self) -> IngressReport:
-        """Return how the router does; nothing while it does not run."""
+        """Return the router's report, which is empty if it is not running."""
         if self._ingress is None or self._installed is None:
             return IngressReport()
         return await self._ingress.report()
 
     async def run(self) -> None:
-        """Install every change, and what failed again, until cancelled."""
+        """Install every change and retry failed ports, until cancelled."""
         if self._ingress is None:
             return
         try:
@@ -88,7 +88,7 @@ class HttpRoutes:
                 await self._ingress.close()
 
     async def _install(self, ingress: Ingress) -> Closed:
-        """Return which ports are closed once the router does as it is told."""
+        """Install the current table and return the ports that could not be opened."""
         if not self.routes:
             if self._installed is not None:
                 self._installed = None

@@ -1,15 +1,15 @@
-"""Where the addresses of networks are, as one node believes after all that it has heard.
+"""The overlay peer table: which node hosts each task address, according to gossip.
 
-A node whose agent has died is not heard of any more, yet its containers run on: what was heard of
-them last stays true until somebody says otherwise.
+When a node's agent dies, its gossip stops but its containers keep running, so their last known
+locations are kept.
 
-    its node tells of it                        where it says
-    its node is alive, and tells of it no more  gone
-    its node has said good-bye                  gone
-    its node is dead                            where it was
-    nobody says whose it is                     where it was: the daemon found it when it began
+    the owner announces the address                 use the announcement
+    the owner is alive and no longer announces it   remove it
+    the owner has left                              remove it
+    the owner is dead                               keep the last location
+    the owner is unknown (found at daemon start)    keep the last location
 
-and nowhere of these once somebody else has the address.
+In every case, a new announcement of the same address takes precedence.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Place: TypeAlias = tuple[str, str]
 
 
 class End(NamedTuple):
-    """A node, as frames are sent to it."""
+    """A node's tunnel endpoint."""
 
     node_id: str
     address: str
@@ -44,8 +44,10 @@ class End(NamedTuple):
 
 
 def addresses_told(task: Task, data_address: str, tunnel_key: bytes = b"") -> list[GossipEndpoint]:
-    """Return what a node tells of its task's addresses, from the moment that it has the task:
-    others shall be able to answer its first packet.
+    """Return the gossip endpoints for a task's addresses.
+
+    They are announced as soon as the task is assigned, so that other nodes can reply to its first
+    packet.
     """
     if is_ended(task):
         return []
@@ -66,7 +68,7 @@ def addresses_told(task: Task, data_address: str, tunnel_key: bytes = b"") -> li
 
 
 def found_at_start(network: OverlayNetwork) -> Iterable[GossipEndpoint]:
-    """Yield what an earlier life of this node's daemon knew."""
+    """Yield the peers that a previous daemon installed for a network."""
     for address, vxlan_address in network.peers.items():
         yield GossipEndpoint(
             network_id=network.network_id,
@@ -78,30 +80,32 @@ def found_at_start(network: OverlayNetwork) -> Iterable[GossipEndpoint]:
 
 
 class Whereabouts:
-    """What is believed, kept up to date change by change."""
+    """The location of each overlay address, updated incrementally."""
 
     def __init__(self) -> None:
         self.networks: Mapping[str, Mapping[str, GossipEndpoint]] = {}
-        """Network id -> address -> who has it. What changes is replaced."""
+        """Endpoints by network id and address. Changed mappings are replaced, never mutated."""
         self._heard: Mapping[Key, GossipEndpoint] = {}
         self._told: dict[Place, list[GossipEndpoint]] = {}
-        """Who is said to have an address: one, but for the moment that it changes hands."""
+        """The announcements of each address. There are several only while it is being
+        reassigned.
+        """
         self._ends: Counter[End] = Counter()
-        """The nodes of these."""
+        """The tunnel endpoints of those announcements."""
         self._kept: dict[Place, GossipEndpoint] = {}
 
     @property
     def ends(self) -> list[End]:
-        """The nodes that addresses are on, those that are heard of last."""
+        """The nodes that host addresses, with currently announced ones last."""
         return [*dict.fromkeys(map(_end, self._kept.values())), *self._ends]
 
     @property
     def keys(self) -> dict[str, bytes]:
-        """Nodes' public keys by data address; of two nodes with one address the living one's."""
+        """Public keys by data address. If two nodes have the same address, the live one wins."""
         return {end.address: end.key for end in self.ends if end.key}
 
     def find(self, endpoints: Iterable[GossipEndpoint]) -> None:
-        """Take in what was there when the daemon began."""
+        """Add the endpoints that existed when the daemon started."""
         found = {_place(one): one for one in endpoints if _place(one) not in self._told}
         self._kept |= found
         self._show(found)
@@ -110,7 +114,7 @@ class Whereabouts:
         self._forget([place for place, one in self._kept.items() if not one.owner_id])
 
     def hear(self, heard: Mapping[Key, GossipEndpoint], dead: Container[str]) -> None:
-        """Take in all that gossip knows now; `dead` are ids of nodes."""
+        """Apply the complete current gossip state. `dead` holds node ids."""
         changed = changed_keys(self._heard, heard)
         gone, come = _with_address(self._heard, changed), _with_address(heard, changed)
         self._heard = heard

@@ -1,7 +1,7 @@
-"""Keeps an end of each overlay that a task here is in, and tells it where other tasks are.
+"""Maintains the overlay networks of local tasks, and their peers on other nodes.
 
-Works without managers, but for one thing: what an overlay is, only managers say. An agent that
-has not heard from one since it began leaves all overlays of this node as they are.
+This works without managers, except that only they define networks. Until the agent has received its
+first full assignment set, it leaves existing overlay networks unchanged.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from swarmpy.pb.objects_pb2 import Network, Task
 log = structlog.get_logger()
 
 CHECK_S = 10.0
-"""How often overlays are looked at though nothing has changed: somebody may have."""
+"""The interval for repairing changes made from outside."""
 FOUND_KEPT_S = 60.0
-"""How long an agent that begins believes what it finds there and no neighbour tells of."""
+"""How long peers found at daemon start are kept if gossip does not confirm them."""
 
 
 class Overlays:
@@ -42,8 +42,10 @@ class Overlays:
         self, overlay: Overlay, networks: Mapping[str, Network], node_id: str, data_address: str,
         clock: Clock, hosts: Callable[[], Iterable[str]],
     ) -> None:  # fmt: skip
-        """`networks` are those that managers tell of; whoever changes them calls `refresh`.
-        `hosts` are this one and those that it must reach: no network here may hide them.
+        """`networks` are the assigned networks; call `refresh` after changing them.
+
+        `hosts` returns this node's addresses and those that it must reach. No network's subnet may
+        shadow them.
         """
         self._overlay = overlay
         self._networks = networks
@@ -53,12 +55,12 @@ class Overlays:
         self._clock = clock
         self._hosts = hosts
         self._there: set[str] = set()
-        """Ids of overlays that were made here: whom they could hide, they did not."""
+        """Ids of the overlays that already exist here, which need no check for shadowed hosts."""
         self._tasks: dict[str, Task] = {}
         self._believed = Whereabouts()
         self._preshared: Mapping[str, bytes] = {}
         self._peers: dict[str, Derived[str, GossipEndpoint, str]] = {}
-        """Of each network that a task here is in."""
+        """The peers of each network that has a local task."""
         self._forget_found_at: float | None = None
         self._managers_told = False
         self._due = asyncio.Event()
@@ -68,33 +70,33 @@ class Overlays:
         self._made: Mapping[str, Bridge | str] = {}
 
     def refresh(self) -> None:
-        """Bring overlays up to date."""
+        """Schedule an update of the overlay networks."""
         self._asked += 1
         self._due.set()
 
     def managers_told(self) -> None:
-        """All tasks and networks of this node are known from now on."""
+        """Record that a full assignment set has arrived, so all tasks and networks are known."""
         self._managers_told = True
         self.refresh()
 
     def join(self, task: Task) -> None:
-        """A task is this node's from now on."""
+        """Register a task that was assigned to this node."""
         self._tasks[task.id] = task
         if task.addresses:
             self.refresh()
 
     def leave(self, task_id: str) -> None:
-        """It has it no more, and nothing is left of it."""
+        """Unregister a task after its containers were removed."""
         if self._tasks.pop(task_id).addresses:
             self.refresh()
 
     def told(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
-        """Return what neighbours are to know of tasks here."""
+        """Return the gossip endpoints for the addresses of local tasks."""
         address, key = self._data_address, self._tunnel_key
         return [one for task in tasks for one in addresses_told(task, address, key)]
 
     def hear(self, picture: GossipPicture) -> None:
-        """Take in what neighbours tell; nothing, while gossip does not run."""
+        """Apply a gossip snapshot, unless gossip is not running yet."""
         if not picture.members:
             return
         if self._forget_found_at is None:
@@ -106,17 +108,17 @@ class Overlays:
             self.refresh()
 
     def share(self, preshared: Mapping[str, bytes]) -> None:
-        """Let these go into handshakes from now on, by node id."""
+        """Set the preshared keys for tunnel handshakes, by node id."""
         if preshared != self._preshared:
             self._preshared = preshared
             if self._peers:
                 self.refresh()
 
     async def bring(self, task: Task) -> Mapping[str, Bridge]:
-        """Return the bridges of the overlays that a task is in, once they are there.
+        """Wait until a task's overlay networks exist, and return their bridges.
 
         Raises:
-            TaskRefused: one of them, or of the task's other networks, cannot be made here.
+            TaskRefused: one of the task's networks cannot be created on this node.
         """
         for held in task.addresses:
             if held.network_id in self._networks:
@@ -134,7 +136,7 @@ class Overlays:
         return {key: one for key, one in made.items() if isinstance(one, Bridge)}
 
     async def try_tunnel(self) -> dict[str, PortProbe]:
-        """Return how each node that encrypted networks reach answers by them, by its id."""
+        """Ping the peers of encrypted networks through the tunnel; return results by node id."""
         took = await self._overlay.try_tunnel()
         return {
             end.node_id: tried(TUNNEL, end.address, took[end.address])
@@ -143,9 +145,9 @@ class Overlays:
         }
 
     async def run(self) -> None:
-        """Keep overlays until cancelled."""
+        """Maintain the overlay networks until cancelled."""
         if self._overlay.unable:
-            log.warning("no_overlays_here", why=self._overlay.unable)
+            log.warning("overlays_unsupported", reason=self._overlay.unable)
         for network in await self._overlay.found():
             self._there.add(network.network_id)
             self._believed.find(found_at_start(network))
@@ -161,7 +163,7 @@ class Overlays:
                 self._progress.notify_all()
 
     async def _wait(self) -> None:
-        """Return when something may have to be done. However much changes, checks are in time."""
+        """Wait for a change or the periodic check. Frequent changes do not postpone the check."""
         try:
             async with asyncio.timeout_at(self._check_at if self._tasks else None):
                 await self._due.wait()
@@ -198,14 +200,14 @@ class Overlays:
         return [row for row in rows if overlay_of(row, {}, {}, {}) is not None]
 
     def _hidden(self, network: Network) -> str:
-        """Return a host that this node would reach no more if it had a network; "" for none."""
+        """Return a host that the network's subnet would make unreachable, or ""."""
         return "" if network.id in self._there else held_in(network, self._hosts())
 
     def _refuse_if_hiding(self, network: Network) -> None:
         if host := self._hidden(network):
             raise TaskRefused(
-                f"network {network.spec.name} cannot be made here: its subnet {network.subnet} "
-                f"would hide {host} from this node",
+                f"cannot create network {network.spec.name} on this node: its subnet "
+                f"{network.subnet} would make {host} unreachable",
                 remedy=ANOTHER_SUBNET,
             )
 
@@ -213,15 +215,17 @@ class Overlays:
         name, made = network.spec.name, self._made.get(network.id)
         if isinstance(made, str):
             what, _, remedy = made.partition("; ")
-            raise TaskRefused(f"overlay network {name} cannot be made here: {what}", remedy=remedy)
+            raise TaskRefused(
+                f"cannot create overlay network {name} on this node: {what}", remedy=remedy
+            )
         if made is None and self._overlay.unable and must_be_overlay(network.spec):
             raise TaskRefused(
-                f"overlay network {name} cannot be made here: {self._overlay.unable}",
-                remedy="swarmpy doctor says more; or keep the network to each node: scope: node",
+                f"cannot create overlay network {name} on this node: {self._overlay.unable}",
+                remedy="run `swarmpy doctor` for details, or set `scope: node` on the network",
             )
 
     def _log(self, made: Mapping[str, Bridge | str]) -> None:
-        """Log what is new: what cannot be made stays so for long."""
+        """Log only new errors, because they tend to persist."""
         for network_id, one in made.items():
             if isinstance(one, str) and self._made.get(network_id) != one:
-                log.error("overlay_not_made", network=network_id, why=one)
+                log.error("overlay_creation_failed", network=network_id, reason=one)

@@ -1,4 +1,4 @@
-"""Turns the load balancers that managers tell of into this node's routes."""
+"""Builds this node's routing table from the assigned load balancers and installs it."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 RETRY_S = 5.0
-"""How long a port that somebody else holds is left alone."""
+"""The delay before retrying a port that is in use."""
 NAMES_PORT = 53
 
 
 class Routes:
-    """What the data plane is to make true. It stays while no manager answers."""
+    """The desired state of the data plane. It stays in effect without managers."""
 
     def __init__(
         self,
@@ -50,17 +50,17 @@ class Routes:
         self.balancers: dict[str, ServiceEndpoints] = {}
         """Changed by the worker, which then calls `refresh`."""
         self.guards: dict[str, Guard] = {}
-        """Likewise."""
+        """Network policies. Also changed by the worker."""
         self.corrections = Corrections()
-        """Told by who hears neighbours, and then calls `refresh`."""
+        """Updated from gossip; `refresh` is called afterwards."""
         self.nodes: frozenset[str] = frozenset()
-        """Likewise; as in `RoutingTable`."""
+        """As in `RoutingTable`. Also updated from gossip."""
         self.told = False
-        """A manager has told of balancers: before that, what an earlier daemon installed holds."""
+        """A full assignment set has arrived. Until then, the previous daemon's rules stay."""
         self.told_index = 0
-        """Of the store, when it was as managers told last. Set by the worker, too."""
+        """The store index of the latest assignments. Set by the worker."""
         self._index = 0
-        """Of what is installed."""
+        """The store index of the installed table."""
         self._data_plane = data_plane
         self._names = names
         self.task_ports: TaskPortRoutes | None = None
@@ -77,12 +77,12 @@ class Routes:
         self.http.on_closed = self.refresh
 
     def refresh(self) -> None:
-        """Install the balancers as they are by the time they are looked at."""
+        """Schedule an update of the routing table."""
         self._changed.set()
 
     @property
     def open_ports(self) -> Mapping[Listener, Sequence[Endpoint]]:
-        """Return what this node answers on now, and who stands behind it."""
+        """The open listeners of this node, with their backends."""
         closed = self._closed_ports or {}
         return {
             one: behind
@@ -91,7 +91,7 @@ class Routes:
         }
 
     async def try_nodes(self) -> dict[str, PortProbe]:
-        """Return how each node that has tasks for clients of this one answers, by its id."""
+        """Ping the nodes that client traffic is forwarded to; return results by node id."""
         took = await self._data_plane.try_nodes()
         return {
             node_id: tried(CLIENTS, address, took[address])
@@ -100,7 +100,7 @@ class Routes:
         }
 
     async def closed_ports(self, told: ClosedPorts | None) -> ClosedPorts:
-        """Return the ports that cannot be opened here, once they are others than `told`."""
+        """Return the ports that could not be opened, once they differ from `last_sent`."""
         async with self._installed:
             await self._installed.wait_for(lambda: self._in_words() not in (None, told))
         now = self._in_words()
@@ -108,9 +108,9 @@ class Routes:
         return now
 
     async def followed(self, told: int) -> int:
-        """Return the store's index that this node's traffic follows, once it is above `told`.
+        """Return the store index of the installed routes, once it exceeds `last_sent`.
 
-        Whoever asked a task that has left since has an answer then, or has waited for long.
+        First waits up to DRAIN_MAX_S for requests in flight to removed tasks.
         """
         async with self._installed:
             await self._installed.wait_for(lambda: self._index > told)
@@ -123,7 +123,7 @@ class Routes:
         return index
 
     async def run(self) -> None:
-        """Install every change, and what failed again, until cancelled."""
+        """Install every change and retry failed ports, until cancelled."""
         while True:
             try:
                 async with asyncio.timeout(RETRY_S if self._closed_ports else None):
@@ -152,12 +152,17 @@ class Routes:
                 self._installed.notify_all()
 
     def _closed_to_names(self) -> dict[tuple[str, int], str]:
-        """Return why the containers of some network cannot ask here what names mean."""
+        """Return DNS listener errors as a closed port 53."""
         faults = {} if self._names is None else self._names.faults
         if not faults:
             return {}
         why = "; ".join(dict.fromkeys(faults.values()))
-        return {(UDP, NAMES_PORT): f"{why}: names of services are the engine's there"}
+        return {
+            (
+                UDP,
+                NAMES_PORT,
+            ): f"{why}: containers on that network resolve service names through the engine's DNS"
+        }
 
     def _in_words(self) -> ClosedPorts | None:
         if self._closed_ports is None:
@@ -171,9 +176,9 @@ class Routes:
 
     @staticmethod
     def _log(closed: Mapping[tuple[str, int], str], before: Mapping[tuple[str, int], str]) -> None:
-        """Log what is new: a port that is taken stays so for long."""
+        """Log only changes, because port conflicts tend to persist."""
         for (protocol, port), why in closed.items():
             if before.get((protocol, port)) != why:
                 log.error("port_not_opened", protocol=protocol, port=port, error=why)
         for protocol, port in sorted(before.keys() - closed.keys()):
-            log.info("port_opened_after_all", protocol=protocol, port=port)
+            log.info("port_opened_on_retry", protocol=protocol, port=port)

@@ -1,4 +1,4 @@
-"""Keeps this node's task ports closed, and sends traffic for other nodes' through the tunnels."""
+"""Firewalls this node's task ports, and tunnels traffic to the task ports of other nodes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ GRACE_S: Final = 10.0
 
 
 class TaskPortRoutes:
-    """Changes nothing until managers and gossip have been heard: the previous state still works."""
+    """Keeps the previous kernel state until both assignments and gossip have arrived."""
 
     def __init__(
         self,
@@ -94,7 +94,7 @@ class TaskPortRoutes:
         self._is_enabled = await self._overlay.claim_task_ports(self._address)
 
     def take(self, tasks: Iterable[Task]) -> None:
-        """Take in all tasks of this node."""
+        """Set the tasks of this node."""
         if self._is_enabled:
             self._local = frozenset(local_ports(tasks, self._networks))
             self._changed.set()
@@ -108,7 +108,7 @@ class TaskPortRoutes:
         return [own, *unready_endpoints(tasks)]
 
     def hear(self, picture: GossipPicture, preshared: Mapping[str, bytes]) -> None:
-        """Take in what gossip knows, and the preshared keys by node id."""
+        """Apply a gossip snapshot and the preshared keys, which are by node id."""
         if not self._is_enabled or not picture.members:
             return
         self._hosts = {

@@ -1,8 +1,8 @@
-"""What this node was told to run and how far it is, on disk: one file per task.
+"""Stores each assigned task and its status on disk, in one file per task.
 
-A status is written here before managers hear of it, and a task before anything is done for it.
-So an agent that restarts with no manager in sight goes on where it was. Every file is sealed, for
-a task's environment may hold anything; it refers to its secrets by id.
+A task is written before any work is done for it, and a status before it is reported, so a restarted
+agent can resume without a manager. The files are encrypted because a task's environment may be
+sensitive. Secrets are referenced only by id.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SUFFIX = ".task"
 
 
 class LocalTasks:
-    """Keeps `<directory>/<task id>.task`. To write and to remove raise OSError as disks do."""
+    """Manages the files `<directory>/<task id>.task`. `write` and `remove` can raise OSError."""
 
     def __init__(self, disk: Disk, directory: Path, seal: Seal) -> None:
         self._disk = disk
@@ -32,11 +32,12 @@ class LocalTasks:
         self._seal = seal
 
     def load(self) -> list[Task]:
-        """Return every task written down. A file that makes no sense is dropped and logged:
-        managers tell of its task again.
+        """Return all checkpointed tasks.
+
+        A corrupt file is logged and deleted; the managers will send its task again.
 
         Raises:
-            StorageFull, StorageCorrupt: the disk does not let this node begin.
+            StorageFull, StorageCorrupt: the directory cannot be read.
         """
         try:
             self._disk.make_dir(self._directory)
@@ -45,8 +46,8 @@ class LocalTasks:
         except OSError as error:
             kind = StorageFull if error.errno == errno.ENOSPC else StorageCorrupt
             raise kind(
-                f"the tasks of this node cannot be read from {self._directory}: {error}",
-                remedy="mend the disk, or move the node's state to another one",
+                f"cannot read this node's task checkpoints from {self._directory}: {error}",
+                remedy="repair the disk, or move the node's state to another one",
             ) from error
         return [task for task in found if task is not None]
 
@@ -60,7 +61,7 @@ class LocalTasks:
             return None
 
     def write(self, task: Task) -> None:
-        """Put a task, with the status it has here, on disk."""
+        """Write a task and its local status to disk."""
         path, plain = self._path(task.id), task.SerializeToString(deterministic=True)
         self._disk.replace(path, self._seal.close(plain, path.name))
 
@@ -68,5 +69,5 @@ class LocalTasks:
         self._disk.remove(self._path(task_id))
 
     def _path(self, task_id: str) -> Path:
-        assert task_id.isalnum(), "a task's id becomes a file's name"
+        assert task_id.isalnum(), "the task id is used as a file name"
         return self._directory / f"{task_id}{SUFFIX}"

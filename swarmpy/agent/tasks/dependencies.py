@@ -1,4 +1,4 @@
-"""What the tasks of this node refer to: configs, secrets, networks, volumes. In memory only."""
+"""Caches the configs, secrets, networks and volumes of this node's tasks, in memory only."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ from swarmpy.pb.types_pb2 import FileReference
 
 
 class HeldDependencies:
-    """What managers gave this node to hold."""
+    """The task dependencies that the managers have sent to this node."""
 
     def __init__(self, address: str = "") -> None:
-        """`address` is what others reach this node by."""
+        """`address` is the node's advertised address."""
         self.configs: dict[str, Config] = {}
         self.secrets: dict[str, Secret] = {}
         self.networks: dict[str, Network] = {}
@@ -42,10 +42,10 @@ class HeldDependencies:
         self.registries: dict[str, RegistryCredential] = {}
         self.address = address
         self.node: NodeDescription | None = None
-        """What this node is, for templates; None until its engine has said so."""
+        """The node description, for templates; None until the engine has responded."""
 
     def tables(self) -> dict[str, dict[str, Any]]:
-        """Return where all of it is kept, by the table that managers call it by."""
+        """Return the cached objects by the managers' table names."""
         return {
             "configs": self.configs,
             "secrets": self.secrets,
@@ -56,7 +56,7 @@ class HeldDependencies:
         }
 
     def missing(self, task: Task) -> list[str]:
-        """Return what `task` refers to that is not here, in words; [] when all of it is."""
+        """Return the names of the task's dependencies that have not arrived yet."""
         absent = [
             f"{table.removesuffix('s')} {reference.name}"
             for table, reference in _references(task)
@@ -76,13 +76,11 @@ class HeldDependencies:
             if volume_id not in self.volumes
         ]
         if self.node is None and uses_templates(task):
-            absent.append("what this node is")
+            absent.append("node description")
         return absent
 
     def of(self, task: Task, bridges: Mapping[str, Bridge] | None = None) -> Dependencies:
-        """Return what `task` refers to, and nothing that it does not; `bridges` are there for
-        its overlays.
-        """
+        """Return only the dependencies of `task`. `bridges` are those of its overlay networks."""
         files = {self._row_id(*one) for one in _references(task)}
         named = {attachment.network for attachment in task.spec.networks}
         addressed = {address.network_id for address in task.addresses}
@@ -126,17 +124,18 @@ class HeldDependencies:
 
 
 async def prepare(runtime: Runtime, held: HeldDependencies, overlays: Overlays, task: Task) -> None:
-    """Have a runtime prepare a task whose environment and templates are filled in.
+    """Expand a task's environment and templates, then have the runtime prepare it.
 
     Raises:
-        TaskRefused: they cannot be; and as `Overlays.bring` and `Runtime.prepare`.
+        TaskRefused: the expansion fails. Errors of `OverlaySync.ensure_bridges` and
+            `Runtime.prepare` propagate.
     """
     needs = held.of(task, await overlays.bring(task))
     await runtime.prepare(expanded(task, needs.find, needs.values), needs)
 
 
 async def refresh(runtime: Runtime, held: HeldDependencies, task: Task) -> None:
-    """Have a runtime show a task what its files are now. Raises as `prepare`."""
+    """Have the runtime update a task's live files. Raises like `prepare`."""
     needs = held.of(task)
     await runtime.refresh(expanded(task, needs.find, needs.values), needs)
 

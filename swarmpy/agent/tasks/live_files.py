@@ -1,4 +1,4 @@
-"""Keeps the files of running tasks that change in place as managers want them."""
+"""Updates the live configs and secrets of running tasks in place."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ RETRY_S = 2.0
 
 
 class LiveFiles:
-    """Looks whenever something came from managers; files that are right already stay untouched."""
+    """Checks the files after every assignment change, and rewrites only outdated ones."""
 
     def __init__(self, bench: Bench, worker: Worker) -> None:
         self._bench = bench
         self._worker = worker
         self._shown: dict[str, Mapping[str, str]] = {}
-        """Task -> which version of each file it was shown last, by this process."""
+        """The file versions that this process last wrote, by task id."""
 
     async def run(self) -> None:
         """Refresh until cancelled."""
@@ -38,7 +38,7 @@ class LiveFiles:
             self._worker.files_due.clear()
             tasks = [task for task in self._worker.tasks() if _follows(task)]
             self._shown = {one.id: self._shown[one.id] for one in tasks if one.id in self._shown}
-            # What is being made may have been made with files that are old by now.
+            # A task that is still being prepared may get outdated files, so check it again.
             unsettled = [
                 task.id
                 for task in tasks
@@ -49,7 +49,7 @@ class LiveFiles:
                 self._worker.files_due.set()
 
     async def _refreshed(self, task: Task) -> bool:
-        """Show a task its newest files; say whether that is done with."""
+        """Update a task's files. Return False if that must be retried."""
         held = self._bench.needs
         wanted = held.of(task).newest
         if held.missing(task) or self._shown.get(task.id) == wanted:
@@ -65,6 +65,6 @@ class LiveFiles:
 
 
 def _follows(task: Task) -> bool:
-    """Say whether a task runs, or is about to, and has files that change in place."""
+    """Return whether a task is running or about to run, and has live files."""
     references = (*config_references(task.spec), *secret_references(task.spec))
     return task.status.state <= TASK_STATE_RUNNING and any(map(is_live, references))

@@ -1,9 +1,7 @@
-"""What this node knows of one task, kept up to date by asking its engine.
+"""Tracks a task's observed state by inspecting and watching its containers.
 
-An engine that fails is left alone for a while, longer each time. Meanwhile the container is out
-of reach, which is not the same as gone.
-
-Notices when a running container ends or its health changes.
+Failed engine calls are retried with exponential back-off. Meanwhile the container's state is
+unknown, which is different from the container being gone.
 """
 
 from __future__ import annotations
@@ -28,15 +26,16 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 FAILED_PAUSE_S = 1.0
-"""How long a watch that failed is kept from being begun again."""
+"""The delay before a failed watch is restarted."""
 
 
 async def watch(
     runtime: Runtime, clock: Clock, task_id: str, on_news: Callable[[], None], *, has_check: bool,
     container: str = "",
 ) -> None:  # fmt: skip
-    """Call `on_news` for each change of health, and once more when the container has ended or
-    cannot be watched; then return.
+    """Call `on_change` for each health change.
+
+    When the container exits or the watch fails, call it once more and return.
     """
     try:
         async with TaskGroup() as group:
@@ -46,7 +45,7 @@ async def watch(
             for one in watching:
                 one.cancel()
     except* (SwarmPyError, OSError) as errors:
-        log.debug("watch_failed", task=task_id, why=str(errors.exceptions[0]))
+        log.debug("watch_failed", task=task_id, reason=str(errors.exceptions[0]))
         await clock.sleep(FAILED_PAUSE_S)
     on_news()
 
@@ -63,7 +62,7 @@ async def _watch_health(
 
 
 class TaskSight:
-    """Holds `seen`, which core.task_step decides on."""
+    """Maintains the `ObservedState` that `next_step` takes as input."""
 
     def __init__(self, task_id: str, status: TaskStatus, runtime: Runtime, time: SwarmTime) -> None:
         self.seen = Seen(status=status)
@@ -71,31 +70,31 @@ class TaskSight:
         self._runtime = runtime
         self._time = time
         self._stale = True
-        """The container may have changed since it was looked at."""
+        """The container may have changed since the last inspection."""
         self._failures: Counter[str] = Counter()
-        """In a row, of each thing that the engine is asked for."""
+        """Consecutive failures by engine operation."""
 
     def blur(self) -> None:
-        """The container may have changed: look at it next time."""
+        """Mark the container's state as stale, so that the next refresh inspects it."""
         self._stale = True
 
     def note(self, **changes: Any) -> None:
-        """Change fields of `seen`."""
+        """Replace fields of the observed state."""
         self.seen = replace(self.seen, **changes)
 
-    async def look(self, task: Task, *, needs_met: bool) -> None:
-        """Bring `seen` up to date for what managers want now."""
+    async def look(self, task: Task, *, has_dependencies: bool) -> None:
+        """Bring the observed state up to date for the task's current assignment."""
         now_ms = self._time.now_ms()
-        # Managers' time may have been set back meanwhile: no wait grows longer by that.
+        # Clamp the deadlines, so that waits do not grow if the managers' clock was set back.
         self.note(
-            needs_met=needs_met,
+            has_dependencies=has_dependencies,
             stop_since_ms=self._stop_since(task, now_ms),
             retry_at_ms=min(self.seen.retry_at_ms, now_ms + int(RETRY_MAX_S * 1000)),
         )
         if self._stale and now_ms >= self.seen.retry_at_ms:
             self._stale = False
             await (self._look_inside() if is_pod(task.spec) else self._look_at_it())
-            self.note(out_of_reach=self.seen.retry_at_ms > now_ms)
+            self.note(engine_unreachable=self.seen.retry_at_ms > now_ms)
 
     async def _look_at_it(self) -> None:
         container = await self._ask("inspect", self._runtime.inspect(self._task_id))
@@ -115,24 +114,24 @@ class TaskSight:
         self.note(mount_check=MountCheck(self.now_ms(), reason))
 
     def now_ms(self) -> int:
-        """Return the swarm's time."""
+        """Return the current time on the managers' clock."""
         return self._time.now_ms()
 
     def tell(self, event: str, **fields: str) -> None:
-        """Log what happened to the task."""
+        """Log a warning about the task."""
         log.warning(event, task=self._task_id, **fields)
 
     async def change(
         self, verb: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> None:
-        """Do what changes the container; it is looked at again whatever comes of it."""
+        """Run an operation that changes the container, then invalidate its state in any case."""
         await self._ask(verb, work, may_refuse=may_refuse)
         self.blur()
 
     async def _ask(
         self, verb: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> Any:
-        """Return the answer; when there is none, note what that means and return None."""
+        """Return the result of an engine call. On failure, record the error and return None."""
         try:
             answer = await work
         except (SwarmPyError, OSError) as error:

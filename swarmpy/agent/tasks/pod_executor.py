@@ -1,6 +1,7 @@
-"""Does what is due to single containers of a pod, each on its own, while the rest goes on.
+"""Executes the steps for a pod's containers concurrently.
 
-What is under way is told to the decision as `busy`; when it is over the decision is asked again.
+Operations in progress are listed in `PodObservation.busy`. When one finishes, the runner computes
+the next step.
 """
 
 from __future__ import annotations
@@ -37,9 +38,9 @@ POST_START_TIMEOUT_S = 60.0
 
 
 class PodHand:
-    """Of one pod; its work lives in the group of whoever runs the pod."""
+    """Executes the steps of one pod, in the task group of the pod's runner."""
 
-    def __init__(  # noqa: PLR0913, PLR0917  it takes what it needs
+    def __init__(  # noqa: PLR0913, PLR0917
         self,
         task: Callable[[], Task],
         sight: TaskSight,
@@ -49,8 +50,8 @@ class PodHand:
         on_news: Callable[[], None],
         on_answer: Callable[[], None],
     ) -> None:
-        """`on_news` is called when a container may have changed, `on_answer` when only a probe or
-        a hook has answered.
+        """`on_change` is called when a container may have changed, `on_result` when only a probe or
+        a hook has finished.
         """
         self._task = task
         self._sight = sight
@@ -69,9 +70,9 @@ class PodHand:
         return bool(self._starting)
 
     def begin(self, step: PodStep, group: TaskGroup) -> None:
-        """Do it beside everything else."""
+        """Start executing a step in the background."""
         key = _key(step)
-        assert key not in self._jobs, "one thing at a time"
+        assert key not in self._jobs, "one operation per key at a time"
         pod = self._sight.seen.pod
         self._sight.note(pod=replace(pod, busy=pod.busy | {key}))
         if isinstance(step, Start | Restart):
@@ -79,18 +80,18 @@ class PodHand:
         self._jobs[key] = group.create_task(self._work(key, step))
 
     def watch_all(self, group: TaskGroup) -> None:
-        """Have the end, and the health, of every container that runs watched."""
+        """Watch every running container for its exit and for health changes."""
         for name, container in self._sight.seen.pod.containers.items():
             known = self._watches.get(name)
             if container.running and (known is None or known.done()):
                 self._watches[name] = group.create_task(self._watch(container))
 
     def let_go(self) -> None:
-        """End what is under way; what containers do they go on doing."""
+        """Cancel all operations and watches. The containers keep running."""
         for work in (*self._jobs.values(), *self._watches.values()):
             work.cancel()
 
-    # --- inside
+    # --- internals
 
     async def _watch(self, container: Container) -> None:
         await watch(
@@ -131,7 +132,7 @@ class PodHand:
                 await self._ask(step)
 
     async def _pre_stop(self, name: str, grace_s: float) -> float:
-        """Run the hook, if there is one, and return what is left of the grace."""
+        """Run the pre-stop hook, if any, and return the remaining grace period."""
         spec = self._spec(name)
         target = self._target(name)
         if spec is None or target is None:
@@ -164,7 +165,7 @@ class PodHand:
     async def _attempt(
         self, name: str, run_id: str, action: Probe | Hook, timeout_s: float
     ) -> str | None:
-        """Return "" or why it failed; None when that run is over."""
+        """Return "" on success, an error message on failure, or None if the run has ended."""
         target = self._target(name)
         if target is None or target.container.run_id != run_id:
             self._sight.blur()
@@ -183,7 +184,10 @@ class PodHand:
 
 
 def _key(step: PodStep) -> str:
-    """Return what `PodSight.busy` calls it: a probe or a hook keeps no container from ending."""
+    """Return the step's key in `PodObservation.busy`.
+
+    Probes and hooks have their own keys, so that they do not block stopping the container.
+    """
     match step:
         case AskProbe(name, kind):
             return f"{name}/{kind}"

@@ -1,4 +1,4 @@
-"""Words what a pod reports: the task's state, each container's, and whether it is ready."""
+"""Builds a pod's status reports: the task state, the container statuses and readiness."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import (
 
 
 def written_down(task: Task, seen: Seen) -> list[ContainerStatus]:
-    """Return each container's status as it was reported last, in the order of the spec."""
+    """Return the last reported status of each container, in spec order."""
     known = {status.name: status for status in seen.status.containers}
     inits = {spec.name for spec in task.spec.init_containers}
     return [
@@ -33,7 +33,7 @@ def written_down(task: Task, seen: Seen) -> list[ContainerStatus]:
 
 
 def statuses_now(task: Task, seen: Seen, now_ms: int) -> list[ContainerStatus]:
-    """Return each container's status as it is, in the order of the spec."""
+    """Return the current status of each container, in spec order."""
     return [
         status_now(task.spec, spec, before, seen.pod, now_ms)
         for spec, before in zip(all_containers(task.spec), written_down(task, seen), strict=True)
@@ -54,7 +54,7 @@ def report(
 def report_end(
     seen: Seen, of: ContainerStatus, statuses: Sequence[ContainerStatus], now_ms: int
 ) -> Report:
-    """Return the report of a task that has ended as one of its containers did."""
+    """Return the final report of a task whose result is that of the container `deciding`."""
     has_failed = bool(of.exit_code or of.killed_because)
     ending = TASK_STATE_FAILED if has_failed else TASK_STATE_COMPLETE
     status = _status(seen, ending, now_ms)
@@ -68,7 +68,7 @@ def report_end(
 
 
 def _status(seen: Seen, state: TaskState.ValueType, now_ms: int) -> TaskStatus:
-    assert seen.status.state <= state, "states only grow"
+    assert seen.status.state <= state, "task states never go backwards"
     status = TaskStatus()
     status.CopyFrom(seen.status)
     status.state = state
@@ -83,7 +83,7 @@ def _status(seen: Seen, state: TaskState.ValueType, now_ms: int) -> TaskStatus:
 
 
 def at_its_end(task: Task, seen: Seen) -> TaskStatus:
-    """Return the status of a task that has ended, with how each of its containers did."""
+    """Return the status of a terminated task, updated with the exit of each container."""
     status = TaskStatus()
     status.CopyFrom(seen.status)
     for one in status.containers:
@@ -100,7 +100,7 @@ def at_its_end(task: Task, seen: Seen) -> TaskStatus:
 
 
 def report_one(task: Task, seen: Seen, changed: ContainerStatus, now_ms: int) -> Report:
-    """Return the report that one container's status is another one."""
+    """Return a report in which one container's status is replaced."""
     statuses = [changed if one.name == changed.name else one for one in written_down(task, seen)]
     return Report(status_of(task, seen, statuses, now_ms))
 
@@ -108,7 +108,7 @@ def report_one(task: Task, seen: Seen, changed: ContainerStatus, now_ms: int) ->
 def status_of(
     task: Task, seen: Seen, statuses: Sequence[ContainerStatus], now_ms: int
 ) -> TaskStatus:
-    """Return the task's status while it is wanted and nothing has ended it."""
+    """Return the status of a task that should be running and has not terminated."""
     before = seen.status
     status = TaskStatus()
     status.CopyFrom(before)
@@ -136,7 +136,7 @@ def status_of(
 
 
 def ports_of(seen: Seen) -> tuple[PortBinding, ...]:
-    """Return where the pod's ports answer."""
+    """Return the pod's port bindings."""
     found = (one.ports for one in seen.pod.containers.values() if one.running and one.ports)
     return next(found, ())
 
@@ -146,7 +146,7 @@ def _in_words(task: Task, statuses: Sequence[ContainerStatus]) -> str:
     ended = sum(is_done(task.spec, one) for one in inits)
     if ended < len(inits):
         now = inits[ended]
-        words = now.message or ("waits" if now.state == CONTAINER_STATE_WAITING else "runs")
+        words = now.message or ("waiting" if now.state == CONTAINER_STATE_WAITING else "running")
         return f"init {ended}/{len(inits)}: {now.name}: {words}"
     told = [
         one.message if one.name in one.message else f"{one.name}: {one.message}"

@@ -1,7 +1,7 @@
-"""The agent's next step inside a pod: which container comes next, is restarted, asked or ended.
+"""The state machine for pods: decides which container to start, restart, probe or stop next.
 
-The task's own states are those of task_step. What its containers are doing is told beside them in
-`TaskStatus.containers`: containers come and go there while the task stays RUNNING.
+The task states are those of task_step.py. Container states are reported separately in
+`TaskStatus.containers`, so containers can restart while the task stays RUNNING.
 
 init containers, one by one ── all containers ── started: RUNNING ── COMPLETE, FAILED
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.agent.tasks import pod_status as say
+from swarmpy.agent.tasks import pod_status
 from swarmpy.core.container.pod_container import (
     count_restart,
     has_failed,
@@ -61,11 +61,11 @@ from swarmpy.pb.types_pb2 import (
 
 
 def next_pod_step(task: Task, seen: Seen, now_ms: int) -> Step:
-    """Return what to do for a pod now. Its reports only ever grow in state."""
+    """Return the next step for a pod. Reported task states never go backwards."""
     state = seen.status.state
     if state < TASK_STATE_ACCEPTED:
-        return say.report(task, seen, TASK_STATE_ACCEPTED, now_ms)
-    if seen.out_of_reach:
+        return pod_status.report(task, seen, TASK_STATE_ACCEPTED, now_ms)
+    if seen.engine_unreachable:
         return Wait(seen.retry_at_ms)
     if state > TASK_STATE_RUNNING:
         return _after_its_end(task, seen)
@@ -74,31 +74,31 @@ def next_pod_step(task: Task, seen: Seen, now_ms: int) -> Step:
     return _toward_running(task, seen, now_ms)
 
 
-# --- until it is up
+# --- starting and running
 
 
 def _toward_running(task: Task, seen: Seen, now_ms: int) -> Step:
     was_started = seen.status.state >= TASK_STATE_STARTING
     if seen.refused:
         ending = TASK_STATE_FAILED if was_started else TASK_STATE_REJECTED
-        return say.report(task, seen, ending, now_ms, error=seen.refused)
+        return pod_status.report(task, seen, ending, now_ms, error=seen.refused)
     if was_started:
         lost = _what_is_lost(task, seen)
         if lost:
-            return say.report(task, seen, TASK_STATE_FAILED, now_ms, error=lost)
+            return pod_status.report(task, seen, TASK_STATE_FAILED, now_ms, error=lost)
         return _while_wanted(task, seen, now_ms)
     return _before_its_start(task, seen, now_ms) or _while_wanted(task, seen, now_ms)
 
 
 def _before_its_start(task: Task, seen: Seen, now_ms: int) -> Step | None:
-    """Return what comes before any container is started; None when they may be."""
+    """Return the next step before any container starts, or None if they may start."""
     state = seen.status.state
     if any(spec.name not in seen.pod.containers for spec in all_containers(task.spec)):
         if state < TASK_STATE_PREPARING:
-            return say.report(task, seen, TASK_STATE_PREPARING, now_ms)
-        return Prepare() if seen.needs_met else Nothing()
+            return pod_status.report(task, seen, TASK_STATE_PREPARING, now_ms)
+        return Prepare() if seen.has_dependencies else Nothing()
     if state < TASK_STATE_READY:
-        return say.report(task, seen, TASK_STATE_READY, now_ms)
+        return pod_status.report(task, seen, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
         return Nothing()
     if now_ms < task.start_after_ms:
@@ -108,24 +108,24 @@ def _before_its_start(task: Task, seen: Seen, now_ms: int) -> Step | None:
 
 
 def _what_is_lost(task: Task, seen: Seen) -> str:
-    """Return what is missing of a pod that was started, in words."""
+    """Return an error message if a started pod has lost a container or its sandbox."""
     containers = seen.pod.containers
     for spec in all_containers(task.spec):
         if spec.name not in containers:
-            return f"its container {spec.name} is gone"
+            return f"container {spec.name} no longer exists"
     sandbox = containers.get(SANDBOX)
-    # One that does not run yet was looked at just before what was started in it.
+    # A sandbox that has not started is not lost: it was inspected just before its start.
     has_ended = sandbox is not None and sandbox.exit is not None
-    return "its sandbox has ended" if has_ended else ""
+    return "the pod sandbox has exited" if has_ended else ""
 
 
 def _while_wanted(task: Task, seen: Seen, now_ms: int) -> Step:
-    """Write down what is true, then do what is due, then wait for what will be."""
-    statuses = say.statuses_now(task, seen, now_ms)
+    """Report any status change first, then run a due step, or else wait for the next one."""
+    statuses = pod_status.statuses_now(task, seen, now_ms)
     ending = _outcome(task, statuses)
     if ending is not None:
-        return say.report_end(seen, ending, statuses, now_ms)
-    now_true = say.status_of(task, seen, statuses, now_ms)
+        return pod_status.report_end(seen, ending, statuses, now_ms)
+    now_true = pod_status.status_of(task, seen, statuses, now_ms)
     if now_true != seen.status:
         return Report(now_true)
     due: list[int] = []
@@ -137,7 +137,7 @@ def _while_wanted(task: Task, seen: Seen, now_ms: int) -> Step:
             if step is not None:
                 return step
         if status.init:
-            break  # one by one, and before all others
+            break  # init containers run sequentially, before all others
     return Wait(min(due)) if due else AwaitExit()
 
 
@@ -145,13 +145,13 @@ def _of_container(
     task: Task, seen: Seen, spec: ContainerSpec, status: ContainerStatus, now_ms: int,
     due: list[int],
 ) -> Step | None:  # fmt: skip
-    """Return what is due for one container; note in `due` when something will be."""
+    """Return the step that is due for one container. Append future deadlines to `due`."""
     if status.state == CONTAINER_STATE_WAITING:
         return Restart(spec.name) if status.run_id else Start(spec.name)
     if status.state == CONTAINER_STATE_RUNNING:
         return _while_it_runs(seen, spec, status, now_ms, due)
     if is_restart_due(task.spec, status, now_ms):
-        return say.report_one(task, seen, count_restart(status), now_ms)
+        return pod_status.report_one(task, seen, count_restart(status), now_ms)
     if status.back_off_until_ms:
         due.append(until_ms(status, now_ms))
     return None
@@ -172,7 +172,7 @@ def _while_it_runs(
 def _probe(
     seen: Seen, spec: ContainerSpec, status: ContainerStatus, now_ms: int, due: list[int]
 ) -> Step | None:
-    """The start-up probe is asked until it has passed; then the other two, for good."""
+    """Run the startup probe until it passes, and the readiness and liveness probes after that."""
     kinds = (Kind.READINESS, Kind.LIVENESS) if status.started else (Kind.STARTUP,)
     for kind in kinds:
         probe = probe_of(spec, kind)
@@ -187,7 +187,7 @@ def _probe(
 
 
 def _kill_grace_s(spec: ContainerSpec, seen: Seen, status: ContainerStatus) -> float:
-    """Return how long a container has to end; the probe that failed may say so."""
+    """Return the grace period for killing a container. The failed probe can override it."""
     for kind in (Kind.STARTUP, Kind.LIVENESS):
         probe = probe_of(spec, kind)
         failed = seen.pod.probe(spec.name, kind, status.run_id).verdict is False
@@ -196,11 +196,11 @@ def _kill_grace_s(spec: ContainerSpec, seen: Seen, status: ContainerStatus) -> f
     return grace_of(spec)
 
 
-# --- its end
+# --- termination
 
 
 def _outcome(task: Task, statuses: list[ContainerStatus]) -> ContainerStatus | None:
-    """Return the container whose end is the task's; None while the task goes on."""
+    """Return the container whose exit terminates the task, or None if the task continues."""
     inits = [status for status in statuses if status.init]
     mains = [status for status in statuses if not status.init]
     bad = next((one for one in inits if has_failed(task.spec, one)), None)
@@ -214,10 +214,10 @@ def _outcome(task: Task, statuses: list[ContainerStatus]) -> ContainerStatus | N
 
 
 def _toward_its_end(task: Task, seen: Seen, now_ms: int) -> Step:
-    """Every node leaves it out of its routes first; then its containers end, all at once."""
+    """Wait until all nodes have removed the pod from their routes, then stop all containers."""
     running = list(_running(seen))
     if not running:
-        return say.report(task, seen, TASK_STATE_SHUTDOWN, now_ms)
+        return pod_status.report(task, seen, TASK_STATE_SHUTDOWN, now_ms)
     drained_at_ms = drained_ms(task, seen, now_ms)
     if now_ms < drained_at_ms:
         return Wait(drained_at_ms)
@@ -225,7 +225,7 @@ def _toward_its_end(task: Task, seen: Seen, now_ms: int) -> Step:
 
 
 def _after_its_end(task: Task, seen: Seen) -> Step:
-    """Its containers stay for their logs, until managers want it removed, as in task_step.py."""
+    """Keep the containers for their logs until the task is removed, as in task_step.py."""
     running = list(_running(seen))
     if running:
         return _stop_next(task, seen, running)
@@ -234,7 +234,7 @@ def _after_its_end(task: Task, seen: Seen) -> Step:
         return AwaitExit() if SANDBOX in seen.pod.busy else Stop(0.0, container=SANDBOX)
     if not seen.pod.containers:
         return Nothing()
-    final = say.at_its_end(task, seen)
+    final = pod_status.at_its_end(task, seen)
     if final != seen.status and final.state <= TASK_STATE_REJECTED:
         return Report(final)
     never_ran = all(one.exit is None for one in seen.pod.containers.values())

@@ -1,6 +1,6 @@
-"""Makes one attempt of a probe or a hook: runs a program, or asks a port of a container.
+"""Runs one attempt of a probe or hook: exec, HTTP, TCP or gRPC.
 
-What attempts amount to is counted in `core.probe`.
+core/container/probe.py applies the thresholds to the results.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from swarmpy.rpc.http_get import http_get
 
 OUTPUT_MAX_BYTES = 8192
 WORDS_MAX = 200
-"""Characters of a program's output that are told."""
+"""The maximum number of characters of output in an error message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Whom to ask."""
+    """The container to probe."""
 
     task_id: str
     container: Container
@@ -36,7 +36,7 @@ class Target:
     """The node's own address."""
 
     def at(self, port: int) -> tuple[str, int]:
-        """Return the host and port where a container's port answers."""
+        """Return the host and port at which a container port is reachable."""
         if self.container.address:
             return self.container.address, port
         bound = next((one.host_port for one in self.ports if one.target == port), port)
@@ -44,12 +44,12 @@ class Target:
 
 
 async def attempt(runtime: Runtime, target: Target, action: Probe | Hook, timeout_s: float) -> str:
-    """Return "" when it went well, else why not."""
+    """Return "" on success, otherwise an error message."""
     try:
         async with asyncio.timeout(timeout_s):
             return await _attempt(runtime, target, action)
     except TimeoutError:
-        return f"no answer within {timeout_s:g} s"
+        return f"no response within {timeout_s:g} s"
     except (SwarmPyError, OSError, ValueError, asyncio.IncompleteReadError) as error:
         return _words(error)
 
@@ -69,7 +69,7 @@ async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> st
             assert isinstance(action, Probe), "hooks have no such action"
             return await _grpc(target, action.grpc)
         case None:
-            return "this version of swarmpy does not know its action"
+            return "this version of swarmpy does not support the action"
 
 
 async def _exec(runtime: Runtime, target: Target, action: ExecAction) -> str:
@@ -84,7 +84,7 @@ async def _exec(runtime: Runtime, target: Target, action: ExecAction) -> str:
                 words = " ".join(said.decode(errors="replace").split())[:WORDS_MAX]
                 code = output.exit_code
                 return "" if code == 0 else f"exit code {code}" + (f": {words}" if words else "")
-    return "the command did not say how it ended"
+    return "the command ended without an exit code"
 
 
 async def _tcp(target: Target, port: int) -> str:
@@ -106,12 +106,12 @@ async def _grpc(target: Target, action: GrpcAction) -> str:
     status: int = answer.status
     if status == health_pb2.HealthCheckResponse.SERVING:
         return ""
-    return f"it says {health_pb2.HealthCheckResponse.ServingStatus.Name(status)}"
+    return f"gRPC health status {health_pb2.HealthCheckResponse.ServingStatus.Name(status)}"
 
 
 def _words(error: BaseException) -> str:
     if isinstance(error, SwarmPyError):
         return error.message
     if isinstance(error, asyncio.IncompleteReadError):
-        return "the connection broke off"
+        return "the connection was closed unexpectedly"
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

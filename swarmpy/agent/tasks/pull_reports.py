@@ -1,4 +1,4 @@
-"""Tells managers how far the images of tasks are that wait for one: at most every two seconds."""
+"""Reports image pull progress to the managers, at most every two seconds."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EVERY_S = 2.0
 
 
 class PullReports:
-    """A task's own reports come first: it is told of only while it is being prepared."""
+    """Reports progress only for PREPARING tasks, so that it never replaces a later status."""
 
     def __init__(self, bench: Bench, worker: Worker) -> None:
         self._bench = bench
@@ -23,13 +23,13 @@ class PullReports:
         self._told: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Tell until cancelled."""
+        """Report periodically until cancelled."""
         while True:
             await self._bench.clock.sleep(EVERY_S)
             self.tell()
 
     def tell(self) -> None:
-        """Tell once of every task whose image is further than it was."""
+        """Report every task whose progress has changed."""
         told: dict[str, str] = {}
         for task_id, status in self._worker.statuses():
             if status.state != TASK_STATE_PREPARING:

@@ -17,7 +17,7 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 log = structlog.get_logger()
 
 LEAST_GRACE_S = 2.0
-"""A container has at least so long after its stop signal, however long its hook took."""
+"""The minimum time between the stop signal and SIGKILL, however long the hook took."""
 UNKNOWN_GRACE_S = 60.0
 """For a container that does not record its grace period and whose spec is lost. Longer than the
 default, because killing a database early costs more than waiting for it."""
@@ -31,7 +31,7 @@ async def run_pre_stop(
         return grace_s
     began = clock.monotonic()
     if why := await attempt(runtime, target, spec.pre_stop, grace_s):
-        log.warning("pre_stop_failed", task=target.task_id, container=spec.name, why=why)
+        log.warning("pre_stop_failed", task=target.task_id, container=spec.name, reason=why)
     return max(LEAST_GRACE_S, grace_s - (clock.monotonic() - began))
 
 

@@ -1,4 +1,4 @@
-"""Makes one task real: asks core.task_step what is next, and does it."""
+"""Runs one task by repeatedly executing the step that `next_step` returns."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 FOUND_AGAIN = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STATE_STARTING})
-"""States that looking at the container finds again: writing them down would only cost time."""
+"""States that are not checkpointed, because inspecting the container recovers them."""
 DISK_RETRY_S = 2.0
-"""How long to wait before something is written again that the disk did not take."""
+"""The delay before a failed disk write is retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """What all runners of a node share."""
+    """The dependencies that all task runners of a node share."""
 
     runtime: Runtime
     local: LocalTasks
@@ -65,17 +65,17 @@ class Bench:
     clock: Clock
     time: SwarmTime
     host: str = "127.0.0.1"
-    """Where ports that are bound on this node answer."""
+    """The address at which this node's port bindings are reachable."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when a task's status, or what is wanted of it, has changed."""
+    """Set when a task's status or assignment has changed."""
     gate: StartGate = field(default_factory=StartGate)
 
 
 class TaskRunner:
-    """One task on this node, from its assignment until nothing of it is left."""
+    """Manages one task from its assignment until its containers and checkpoint are removed."""
 
     def __init__(self, task: Task, bench: Bench) -> None:
-        """`task.status` is how far it is, as far as anybody knows."""
+        """`task.status` is the last known status."""
         self._task = task
         self._bench = bench
         self._sight = TaskSight(task.id, task.status, bench.runtime, bench.time)
@@ -96,12 +96,12 @@ class TaskRunner:
 
     @property
     def status(self) -> TaskStatus:
-        """As reported last."""
+        """The last reported status."""
         return self._sight.seen.status
 
     @property
     def task(self) -> Task:
-        """As managers want it, with its status as reported last."""
+        """The assigned task, with its last reported status."""
         task = Task()
         task.CopyFrom(self._task)
         task.status.CopyFrom(self.status)
@@ -122,12 +122,12 @@ class TaskRunner:
         """Whether a call that can start one of its containers is in progress."""
         return self._starting or self._hand.is_starting
 
-    # --- what managers say
+    # --- input from the managers
 
     def assign(self, task: Task) -> None:
-        """Take in what managers want of it now, and what they know of it if that is more."""
+        """Apply a new assignment, and adopt its status if that is ahead of the local one."""
         if self._forgotten:
-            return  # it goes; whoever wants it after that is heard with the next full set
+            return  # removal is under way; the next full set can assign the task again
         if _as_wanted(task) != _as_wanted(self._task):
             self._unwritten = True
         self._task = task
@@ -136,7 +136,7 @@ class TaskRunner:
         self.look_again()
 
     def forget(self) -> None:
-        """Managers forgot it: stop it, remove it, and end."""
+        """Stop and remove a task that is no longer assigned. `run` then returns."""
         wanted = Task()
         wanted.CopyFrom(self._task)
         wanted.desired_state = TASK_STATE_REMOVE
@@ -144,20 +144,20 @@ class TaskRunner:
         self._forgotten = True
 
     def leave(self) -> None:
-        """No node sends it anything new any more: it may stop."""
-        self._sight.note(left_at_ms=self._bench.time.now_ms())
+        """Record that no node routes new traffic to the task, so it may stop."""
+        self._sight.note(unrouted_at_ms=self._bench.time.now_ms())
         self._news.set()
 
     def look_again(self) -> None:
-        """Something that it waits for may have come."""
+        """Invalidate the observed state and wake the runner."""
         self._bench.changed.set()
         self._sight.blur()
         self._news.set()
 
-    # --- doing
+    # --- execution
 
     async def run(self) -> None:
-        """Keep the task as it is wanted; return once it is forgotten and nothing is left."""
+        """Reconcile the task; return once it is unassigned and fully removed."""
         async with TaskGroup() as watchers:
             watching: asyncio.Task[None] | None = None
             while True:
@@ -178,8 +178,8 @@ class TaskRunner:
     async def _next_step(self) -> Step:
         if self._unwritten:
             self._unwritten = not self._written(self.status)
-        needs_met = not self._bench.needs.missing(self._task)
-        await self._sight.look(self._task, needs_met=needs_met)
+        has_dependencies = not self._bench.needs.missing(self._task)
+        await self._sight.look(self._task, has_dependencies=has_dependencies)
         return next_step(self._task, self._sight.seen, self._bench.time.now_ms())
 
     async def _do(self, step: Step, beside: TaskGroup) -> None:
@@ -208,7 +208,7 @@ class TaskRunner:
                 await self._wait_for_news(None)
 
     async def _prepare_unless_stopped(self) -> None:
-        """Prepare, which may take minutes; give it up when the task is not wanted any more."""
+        """Prepare the task, which can take minutes. Cancel that if the task should stop."""
         async with TaskGroup() as group:
             working = group.create_task(self._prepare())
             working.add_done_callback(lambda _: self._news.set())
@@ -236,13 +236,13 @@ class TaskRunner:
             async with asyncio.timeout(timeout_s):
                 await self._news.wait()
         except TimeoutError:
-            if not self._is_pod or self._sight.seen.out_of_reach:
-                self._sight.blur()  # those of a pod are watched; its waits are for probes
+            if not self._is_pod or self._sight.seen.engine_unreachable:
+                self._sight.blur()  # a pod's containers are watched; its timeouts are for probes
 
-    # --- telling
+    # --- reporting
 
     async def _report(self, status: TaskStatus) -> None:
-        """Write a status down, then send it."""
+        """Checkpoint a status, then send it."""
         is_found_again = status.state in FOUND_AGAIN and not status.containers
         if not is_found_again and not self._written(status):
             await self._wait_for_news(DISK_RETRY_S)
@@ -260,7 +260,7 @@ class TaskRunner:
         self._bench.reporter.report(self._task.id, status)
 
     def _written(self, status: TaskStatus) -> bool:
-        """Write the task with this status; tell whether the disk took it."""
+        """Checkpoint the task with this status. Return whether the write succeeded."""
         record = Task()
         record.CopyFrom(self._task)
         record.status.CopyFrom(status)
@@ -284,7 +284,7 @@ class TaskRunner:
 
 
 def _as_wanted(task: Task) -> Task:
-    """Return what managers ask for, without what they merely know."""
+    """Return the task without the fields that do not affect its desired state."""
     wanted = Task()
     wanted.CopyFrom(task)
     for known in ("version", "updated_at_ms", "status", "pending_reason"):

@@ -1,11 +1,11 @@
-"""The agent's next step: from a task as assigned and what its runtime says to what to do now.
+"""The task state machine: computes the next step from the assignment and the observed state.
 
     ASSIGNED ─ ACCEPTED ─ PREPARING ─ READY ─ STARTING ─ RUNNING ─ COMPLETE, FAILED
                     │          └ REJECTED ┘         │        │
-                    └────── asked to stop ──────────┴────────┴──── SHUTDOWN
+                    └────── stop requested ─────────┴────────┴──── SHUTDOWN
 
-Nothing is remembered here but the status written down last, so an agent that restarts goes on
-wherever it was: whatever the container does by now is found by looking at it.
+The only persistent state is the last checkpointed status. A restarted agent resumes from it and
+learns everything else by inspecting the container.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ from swarmpy.pb.types_pb2 import (
 
 
 def next_step(task: Task, seen: Seen, now_ms: int) -> Step:
-    """Return what to do for `task` now. Its reports only ever grow in state."""
+    """Return the next step for a task. Reported task states never go backwards."""
     decide = next_pod_step if is_pod(task.spec) else _step
     step = decide(task, seen, now_ms)
     if now_ms < seen.retry_at_ms and isinstance(step, ASKED_OF_THE_ENGINE):
@@ -63,7 +63,7 @@ def _step(task: Task, seen: Seen, now_ms: int) -> Step:
     state = seen.status.state
     if state < TASK_STATE_ACCEPTED:
         return _report(seen, TASK_STATE_ACCEPTED, now_ms)
-    if seen.out_of_reach:
+    if seen.engine_unreachable:
         return Wait(seen.retry_at_ms)
     if state > TASK_STATE_RUNNING:
         return _after_its_end(task, seen)
@@ -89,16 +89,16 @@ def _toward_running(task: Task, seen: Seen, now_ms: int) -> Step:
 def _without_container(seen: Seen, now_ms: int) -> Step:
     state = seen.status.state
     if state >= TASK_STATE_STARTING:
-        return _report(seen, TASK_STATE_FAILED, now_ms, error="its container is gone")
+        return _report(seen, TASK_STATE_FAILED, now_ms, error="the container no longer exists")
     if state < TASK_STATE_PREPARING:
         return _report(seen, TASK_STATE_PREPARING, now_ms)
-    return Prepare() if seen.needs_met else Nothing()
+    return Prepare() if seen.has_dependencies else Nothing()
 
 
 def _before_start(task: Task, seen: Seen, now_ms: int) -> Step:
     state = seen.status.state
     if state >= TASK_STATE_STARTING:
-        return _report(seen, TASK_STATE_FAILED, now_ms, error="its container is gone")
+        return _report(seen, TASK_STATE_FAILED, now_ms, error="the container no longer exists")
     if state < TASK_STATE_READY:
         return _report(seen, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
@@ -129,7 +129,7 @@ def _once_exited(seen: Seen, container: Container, ended: Exit, now_ms: int) -> 
 
 
 def _toward_its_end(task: Task, seen: Seen, now_ms: int) -> Step:
-    """Every node leaves it out of its routes first; only then is it told to stop."""
+    """Wait until all nodes have removed the task from their routes, then stop it."""
     if seen.container is None or not seen.container.running:
         return _report(seen, TASK_STATE_SHUTDOWN, now_ms)
     until_ms = drained_ms(task, seen, now_ms)
@@ -139,8 +139,9 @@ def _toward_its_end(task: Task, seen: Seen, now_ms: int) -> Step:
 
 
 def _after_its_end(task: Task, seen: Seen) -> Step:
-    """Its container stays for its logs, until managers want it removed; one that never ran has
-    none, and must not keep GPUs from others.
+    """Keep the container for its logs until the task is removed.
+
+    A container that never ran has no logs, and is removed at once if it holds GPUs.
     """
     if seen.container is None:
         return Nothing()
@@ -154,7 +155,7 @@ def _after_its_end(task: Task, seen: Seen) -> Step:
 
 
 def _report(seen: Seen, state: TaskState.ValueType, now_ms: int, *, error: str = "") -> Report:
-    assert seen.status.state <= state, "states only grow"
+    assert seen.status.state <= state, "task states never go backwards"
     before, container = seen.status, seen.container
     status = TaskStatus(
         state=state,

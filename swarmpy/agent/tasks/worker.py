@@ -1,7 +1,7 @@
-"""Keeps one runner per task that this node was given, and nothing of any other task.
+"""Applies assignments: keeps one runner per assigned task and removes everything else.
 
-full set   forget what is not in it, and remove containers that belong to none of it
-diff       only if it follows what was heard last; else the session begins anew
+full set   unassigns the tasks that it does not list, and removes orphaned containers
+diff       applies only to the current version; otherwise the session is restarted
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SWEEP_RETRY_S = 5.0
 
 
 class Worker:
-    """What managers assigned to this node, and who makes it real."""
+    """Holds this node's assignments and their task runners."""
 
     def __init__(self, bench: Bench, routes: Routes, volumes: Volumes) -> None:
         self._bench = bench
@@ -43,17 +43,17 @@ class Worker:
             "routes": routes.http.routes,
             "server_certificates": routes.http.certificates,
         }
-        """What managers tell besides tasks, by table."""
+        """The assigned objects other than tasks, by table name."""
         self._orphans: set[str] = set()
         """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
         self._group: TaskGroup | None = None
         self._sweep_due = asyncio.Event()
         self.files_due = asyncio.Event()
-        """Set when files that change in place may have."""
+        """Set when live files may have changed."""
 
     async def run(self) -> None:
-        """Go on with the tasks that were written down, and run what comes, until cancelled."""
+        """Resume the checkpointed tasks and run new assignments, until cancelled."""
         async with TaskGroup() as group:
             self._group = group
             for task in self._bench.local.load():
@@ -64,17 +64,17 @@ class Worker:
             await self._sweep()
 
     async def tasks_changed(self) -> list[Task]:
-        """Return every task here with its status, once any is not as it was returned last."""
+        """Wait until a task has changed since the last call, then return all tasks."""
         await self._bench.changed.wait()
         self._bench.changed.clear()
         return self.tasks()
 
     def tasks(self) -> list[Task]:
-        """Return every task here with its status, as it was reported last."""
+        """Return all local tasks, each with its last reported status."""
         return [runner.task for runner in self._runners.values()]
 
     def statuses(self) -> list[tuple[str, TaskStatus]]:
-        """Return the id of every task here, with its status as it was reported last."""
+        """Return the id and last reported status of every local task."""
         return [(task_id, runner.status) for task_id, runner in self._runners.items()]
 
     def status(self, task_id: str) -> TaskStatus | None:
@@ -82,10 +82,10 @@ class Worker:
         runner = self._runners.get(task_id)
         return None if runner is None else runner.status
 
-    # --- what managers say
+    # --- input from the managers
 
     def take_set(self, assigned: AssignmentSet) -> None:
-        """Hold exactly this."""
+        """Replace all assignments with a full set."""
         self._version = assigned.version
         for held in self._held.values():
             held.clear()
@@ -105,14 +105,15 @@ class Worker:
         self._sweep_due.set()
 
     def take_diff(self, diff: AssignmentDiff) -> None:
-        """Hold this in addition, or no longer.
+        """Apply an incremental change to the assignments.
 
         Raises:
-            Unavailable: something between it and what was heard last is missing.
+            Unavailable: an earlier diff was missed.
         """
         if diff.applies_to != self._version:
             raise Unavailable(
-                f"assignments {diff.applies_to} were lost: this node holds {self._version}"
+                f"missed an assignment update: the diff applies to version {diff.applies_to}, "
+                f"but this node has version {self._version}"
             )
         self._version = diff.results_in
         self._routes.told_index = max(self._routes.told_index, diff.routes_index)
@@ -124,7 +125,7 @@ class Worker:
             self._bench.overlays.refresh()
 
     def take_left(self, task_ids: Iterable[str]) -> None:
-        """No node sends these tasks anything new any more."""
+        """Record that no node routes new traffic to these tasks."""
         for task_id in task_ids:
             if task_id in self._runners:
                 self._runners[task_id].leave()
@@ -134,7 +135,7 @@ class Worker:
         self._bench.gate.live_nodes = node_ids
 
     def _take_items(self, items: Iterable[Assignment]) -> list[Task]:
-        """Take everything in, the tasks last: they need the rest."""
+        """Store the assignments. Tasks come last, because they depend on the other objects."""
         tasks = []
         for item in items:
             kind = item.WhichOneof("item")
@@ -165,12 +166,12 @@ class Worker:
             self._held[removal.table].pop(removal.id, None)
             self._routes.refresh()
         else:
-            log.warning("removal_not_understood", table=removal.table)
+            log.warning("unknown_removal_table", table=removal.table)
 
-    # --- doing
+    # --- execution
 
     def _take_on(self, task: Task) -> None:
-        assert self._group is not None, "assignments come while the worker runs"
+        assert self._group is not None, "assignments arrive only while the worker runs"
         self._bench.overlays.join(task)
         runner = TaskRunner(task, self._bench)
         self._runners[task.id] = self._bench.gate.tasks[task.id] = runner
@@ -183,7 +184,7 @@ class Worker:
         self._bench.changed.set()
 
     async def _sweep(self) -> None:
-        """After each full set remove the containers of this node that belong to no task."""
+        """After each full set, remove this node's containers that belong to no assigned task."""
         while True:
             await self._sweep_due.wait()
             self._sweep_due.clear()

@@ -1,0 +1,1 @@
+"""Pure container logic: images, templates, projected files, probes and exit messages."""

@@ -1,7 +1,4 @@
-"""Which of a node's devices a container is given: "/dev/ttyUSB0:/dev/modem:rw", or two GPUs.
-
-Which plugins of its engine a task needs: log drivers, and drivers of volumes.
-"""
+"""Determines the devices, GPUs and engine plugins (log and volume drivers) that a task needs."""
 
 from __future__ import annotations
 
@@ -13,11 +10,11 @@ from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, DeviceRequest
 
 NO_LOG = "none"
-"""Engines keep no log then, so they need no driver and name none."""
+"""The log driver that disables logging. It needs no plugin, and engines do not list it."""
 
 
 def plugins_of(task: Task) -> frozenset[str]:
-    """Return the plugins that a node's engine must have, as `plugin_name` says them."""
+    """Return the engine plugins that a task requires, in the format of `plugin_name`."""
     logs = {container.log_driver for container in all_containers(task.spec)} - {"", NO_LOG}
     found = [plugin_name("log", driver) for driver in logs]
     found += [plugin_name("volume", driver) for driver in task.volume_drivers]
@@ -25,30 +22,30 @@ def plugins_of(task: Task) -> frozenset[str]:
 
 
 def plugin_name(kind: str, driver: str) -> str:
-    """Return "log/journald"; for engines `:latest` and no tag are the same."""
+    """Return a name such as "log/journald". Engines treat `:latest` like no tag."""
     return f"{kind}/{driver.removesuffix(':latest')}"
 
 
 GPU = "gpu"
-"""The capability that is asked for, and the kind of generic resource that nodes count."""
+"""The name of both the device capability and the generic resource."""
 ALL = 1 << 40
-"""Of a kind: more than any node has. Whoever reserves all of them shares them with nobody."""
+"""A count that stands for all devices of a kind, and reserves them exclusively."""
 
 
 @dataclass(frozen=True, slots=True)
 class Device:
     path: str
-    """Of the node."""
+    """The path on the host."""
     path_inside: str
     permissions: str
-    """Some of r, w and m, which is mknod."""
+    """A subset of r (read), w (write) and m (mknod)."""
 
 
 def parse_device(text: str) -> Device:
-    """Return the device of `PATH[:PATH_INSIDE[:rwm]]`.
+    """Parse a device mapping of the form `PATH[:PATH_INSIDE[:rwm]]`.
 
     Raises:
-        InvalidInput: it is none.
+        InvalidInput: the text is not in that form.
     """
     path, *more = text.split(":")
     if len(more) == 1 and not more[0].startswith("/"):
@@ -63,13 +60,13 @@ def parse_device(text: str) -> Device:
     )
     if not is_one:
         raise InvalidInput(
-            f"is {text!r}, expected PATH[:PATH_INSIDE[:rwm]]", remedy="write it like /dev/fuse"
+            f"is {text!r}, expected PATH[:PATH_INSIDE[:rwm]]", remedy="use a path such as /dev/fuse"
         )
     return Device(path, inside, permissions)
 
 
 def gpus_of(container: ContainerSpec) -> int:
-    """Return how many GPUs a container asks the engine for, or at least `ALL`."""
+    """Return the number of GPUs that a container requests; `ALL` or more if it requests all."""
     return sum(_count(one) for one in container.device_requests if GPU in one.capabilities)
 
 

@@ -1,13 +1,9 @@
-"""Decides which digest each image of a service runs.
+"""Image references, image builds, and the digests that a service's images are pinned to.
 
 A digest comes from a registry lookup at deployment, from the service's previous version, or else
 from the first node that has the image.
 
-Reads the names of images: which registry they are at, and which digest they mean.
-
-Source: https://pkg.go.dev/github.com/distribution/reference
-
-What a manifest asks to build, and which containers then run it.
+Source for the reference syntax: https://pkg.go.dev/github.com/distribution/reference
 """
 
 from __future__ import annotations
@@ -26,31 +22,33 @@ from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 
 @dataclass(frozen=True, slots=True)
 class ImageBuild:
-    """One image, in the words of `docker build`."""
+    """The `docker build` arguments for one image."""
 
     image: str
-    """What containers call it."""
+    """The image name that container specs use."""
     is_named: bool
-    """People gave it that name. Else each content gets a tag of its own, so that tasks roll."""
+    """The user chose the name. Otherwise the tag is derived from the content, so that a change
+    triggers a rolling update.
+    """
     context: str
     """A directory, or a URL."""
     options: Mapping[str, tuple[str, ...]]
-    """Option without its dashes -> its values; () for one that has none."""
+    """Values by option name, without dashes; () for a flag."""
     dockerfile: str = ""
-    """Its text, instead of a file."""
+    """An inline Dockerfile, used instead of a file."""
     secrets: Mapping[str, bytes] = field(default_factory=dict)
-    """Id -> content of what its steps may read, and the image does not keep."""
+    """Build secrets by id. Build steps can read them, but they are not stored in the image."""
 
 
 def wanted(builds: Iterable[ImageBuild], spec: StackSpec) -> list[ImageBuild]:
-    """Return the builds whose images a container of the stack runs, each once."""
+    """Return the builds whose images the stack uses, without duplicates."""
     tasks = [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]
     images = {container.image for task in tasks for container in all_containers(task)}
     return list({one.image: one for one in builds if one.image in images}.values())
 
 
 def use(spec: StackSpec, image: str, reference: str) -> None:
-    """Let every container that runs `image` run `reference`."""
+    """Replace `image` with `reference` in every container of the stack."""
     for task in [one.task for one in spec.services] + [one.job.task for one in spec.cron_jobs]:
         for container in all_containers(task):
             if container.image == image:
@@ -74,18 +72,18 @@ def is_tagged_name(image: str) -> bool:
 
 
 def has_registry(image: str) -> bool:
-    """Say whether a name begins with a registry's host."""
+    """Return whether an image name starts with a registry host."""
     first, slash, _ = image.partition("/")
     return bool(slash) and ("." in first or ":" in first or first == "localhost")
 
 
 def registry_of(image: str) -> str:
-    """Return the host, or host:port, of the registry that an image is at."""
+    """Return the host or host:port of an image's registry."""
     return registry_name(image.partition("/")[0]) if has_registry(image) else DOCKER_HUB
 
 
 def registry_name(typed: str) -> str:
-    """Return a registry as images name it: without a scheme and a path."""
+    """Normalize a registry name by removing any scheme and path."""
     host = typed.strip().removeprefix("https://").removeprefix("http://").partition("/")[0].lower()
     return DOCKER_HUB if host in _HUB_NAMES else host
 
@@ -98,7 +96,7 @@ def repository_of(image: str) -> str:
 
 
 def pinned(image: str, digests: Mapping[str, str]) -> str:
-    """Return the image to run for `image`, of which `digests` may know what it means."""
+    """Return `image` pinned to its digest, or unchanged if `digests` has none for it."""
     digest = digests.get(image, "")
     return f"{repository_of(image)}@{digest}" if digest and "@" not in image else image
 
@@ -113,15 +111,16 @@ NO_DIGESTS: Mapping[str, str] = {}
 
 
 def digests_for(service: Service) -> Mapping[str, str]:
-    """Return image -> digest that a new task of a service is to run."""
+    """Return the digests that a new task of the service must run, by image."""
     pins = service.image_pins
     is_of_now = pins.spec_version == service.spec_version and not service.spec.no_resolve_image
     return pins.digests if is_of_now else {}
 
 
 def pins_after(service: Service, task: Task) -> ImagePins | None:
-    """Return a service's pins with what a task of its present version says; None when that adds
-    nothing. What is pinned stays: of several nodes the first one decides.
+    """Return the service's pins plus the digests that a current task reports.
+
+    Returns None if that adds nothing. Existing pins are kept, so the first node to report wins.
     """
     if service.spec.no_resolve_image or task.spec_version != service.spec_version:
         return None

@@ -1,11 +1,10 @@
-"""Says why a container could not be made or started, as people would ask for it.
+"""Formats one-line status messages for container exits and start failures.
 
-Engines pass on what their runtimes say, layer upon layer; what is known of it is said in one line.
-Source: moby daemon/errors.go (translateContainerdStartErr), opencontainers/runc libcontainer.
+Engines wrap the errors of their low-level runtimes in several layers; known errors are reduced to
+their cause.
 
-Says what an exit code means, as people would look it up.
-
-Source: POSIX.1, 2.8.2 Exit Status for Commands; signal(7).
+Sources: moby daemon/errors.go (translateContainerdStartErr); opencontainers/runc libcontainer;
+POSIX.1, 2.8.2 Exit Status for Commands; signal(7).
 """
 
 from __future__ import annotations
@@ -18,39 +17,39 @@ from swarmpy.core.container.state import Exit
 
 _SIGNALED: Final = 128
 _MEANINGS: Final = {
-    126: "its command is there, and cannot be executed",
-    127: "its image has no such command",
-    128 + signal.SIGABRT: "it gave itself up",
-    128 + signal.SIGKILL: "somebody killed it, or the kernel did for want of memory",
-    128 + signal.SIGSEGV: "it used memory that is not its own",
-    128 + signal.SIGTERM: "somebody asked it to end",
+    126: "command is not executable",
+    127: "command not found in the image",
+    128 + signal.SIGABRT: "aborted",
+    128 + signal.SIGKILL: "killed by another process or by the OOM killer",
+    128 + signal.SIGSEGV: "segmentation fault",
+    128 + signal.SIGTERM: "stopped on request",
 }
 
 
 def how_it_ended(ended: Exit) -> str:
-    """Return in one line how a container ended."""
+    """Describe how a container exited."""
     if ended.oom_killed:
-        return "it used more memory than its limit and was killed"
+        return "killed for exceeding its memory limit"
     return ended.error or ended.interrupted or of_code(ended.code)
 
 
 def how_it_stopped(ended: Exit) -> str:
-    """Return in one line how a container ended that had been asked to."""
+    """Describe how a container exited after it was sent its stop signal."""
     match ended:
         case Exit(code=137, oom_killed=False):
-            return "it did not end in its grace period and was killed"
+            return "killed after its stop grace period expired"
         case Exit(code=0 | 143):
-            return "it ended when asked to"
+            return "stopped gracefully"
         case _:
             return how_it_ended(ended)
 
 
 def of_code(code: int) -> str:
-    """Return in one line what an exit code says."""
+    """Describe an exit code, with its signal and usual meaning."""
     name = _signal_name(code - _SIGNALED)
-    by = f", by {name}" if name else ""
+    by = f" ({name})" if name else ""
     meaning = f": {_MEANINGS[code]}" if code in _MEANINGS else ""
-    return f"it ended with exit code {code}{by}{meaning}"
+    return f"terminated with exit code {code}{by}{meaning}"
 
 
 def _signal_name(number: int) -> str:
@@ -61,34 +60,37 @@ def _signal_name(number: int) -> str:
 
 
 _KNOWN: Final = tuple(
-    (re.compile(pattern), words)
-    for pattern, words in (
-        (r'exec: "(.*?)": executable file not found', "its image has no such command: {}"),
-        (r'exec: "(.*?)": (?:stat .*: )?no such file', "its image has no such command: {}"),
+    (re.compile(pattern), template)
+    for pattern, template in (
+        (r'exec: "(.*?)": executable file not found', "command not found in the image: {}"),
+        (r'exec: "(.*?)": (?:stat .*: )?no such file', "command not found in the image: {}"),
         (
             r'exec: "(.*?)": (?:stat .*: )?(?:permission denied|is a directory)',
-            "its command is there, and cannot be executed: {}",
+            "command is not executable: {}",
         ),
         (
             r'exec: "(.*?)": .*exec format error|exec (\S+): exec format error',
-            "its command is for another kind of machine: {}",
+            "command was built for a different platform: {}",
         ),
-        (r"unable to find user ([^\s:]+)", "its image has no user {}"),
-        (r"unable to find group ([^\s:]+)", "its image has no group {}"),
-        (r"Cannot mkdir: (\S+) is not a directory", "its working directory cannot be used: {}"),
-        (r'chdir to cwd \("(.*?)"\)', "its working directory cannot be used: {}"),
-        (r"bind source path does not exist: (\S+)", "its node has no {} to mount"),
-        (r"error gathering device information.*?\"(.*?)\"", "its node has no device {}"),
+        (r"unable to find user ([^\s:]+)", "user {} not found in the image"),
+        (r"unable to find group ([^\s:]+)", "group {} not found in the image"),
+        (r"Cannot mkdir: (\S+) is not a directory", "invalid working directory: {}"),
+        (r'chdir to cwd \("(.*?)"\)', "invalid working directory: {}"),
+        (
+            r"bind source path does not exist: (\S+)",
+            "bind mount source {} does not exist on the node",
+        ),
+        (r"error gathering device information.*?\"(.*?)\"", "device {} does not exist on the node"),
         (
             r'could not select device driver "(.*?)"',
-            "its node's engine has no driver {} for the devices it asks for",
+            "the node's engine has no driver {} for the requested devices",
         ),
     )
 )
 
 
 def why_refused(words: str) -> str:
-    """Return what an engine's words mean; the words themselves where that is not known."""
+    """Return the cause of an engine error, or the error unchanged if it is not recognized."""
     for pattern, meaning in _KNOWN:
         found = pattern.search(words)
         if found is not None:

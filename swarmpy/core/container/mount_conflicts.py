@@ -39,7 +39,7 @@ def persistent_sources(spec: TaskSpec) -> set[str]:
 
 
 def shared_source(ours: Iterable[str], theirs: Collection[str]) -> str:
-    """Return the first of `ours` that is also in `theirs`, or "". A host path also matches its
+    """Return the first of `sources` that is also in `others`, or "". A host path also matches its
     parent directories and everything below it.
     """
     return next((one for one in sorted(ours) if any(_overlap(one, two) for two in theirs)), "")

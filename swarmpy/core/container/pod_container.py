@@ -1,10 +1,10 @@
-"""Tells how one container of a pod is: from what was written down last, and what is seen now.
+"""Computes the status of one container of a pod from its last status and its observed state.
 
-    WAITING ── start ── RUNNING ── ends ── ENDED, done or failed
-       └──────── back-off is over ───────────┘ or to be restarted in place
+    WAITING ── start ── RUNNING ── exit ── ENDED, completed or failed
+       └──────── back-off expires ───────────┘ or due to be restarted in place
 
-A restart is counted before it is made: an agent that dies between the two makes it, once, when it
-is back. Each run has an id, so the end of one is never taken for that of the next.
+A restart is recorded before it is performed, so an agent that crashes in between performs it
+exactly once when it returns. Each run has an id, so that exits of different runs are not confused.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ from swarmpy.pb.types_pb2 import (
 
 @dataclass(frozen=True, slots=True)
 class HookResult:
-    """What came of a post-start hook."""
+    """The result of a post-start hook."""
 
     run_id: str
     failed: str = ""
-    """Why, if it has."""
+    """The error message; empty on success."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodSight:
-    """What a node knows of the inside of one pod, beside what is written down."""
+    """The observed state of a pod's containers, probes and hooks. Not checkpointed."""
 
     containers: Mapping[str, Container] = field(default_factory=dict)
-    """By name; the sandbox is one of them where the engine needs one."""
+    """By name, including the sandbox if the runtime uses one."""
     busy: frozenset[str] = frozenset()
-    """Containers, and "NAME/KIND" of probes, with something under way."""
+    """The containers ("NAME") and probes ("NAME/KIND") with an operation in progress."""
     probes: Mapping[ProbeKey, ProbeState] = field(default_factory=dict)
     hooks: Mapping[str, HookResult] = field(default_factory=dict)
 
     def probe(self, name: str, kind: Kind, run_id: str) -> ProbeState:
-        """Return what a probe has found in this run."""
+        """Return the state of a probe for the given run."""
         state = self.probes.get((name, kind))
         return state if state is not None and state.run_id == run_id else ProbeState(run_id)
 
@@ -54,7 +54,7 @@ class PodSight:
 def status_now(
     task: TaskSpec, spec: ContainerSpec, before: ContainerStatus, sight: PodSight, now_ms: int
 ) -> ContainerStatus:
-    """Return what is true of one container now, while its task is wanted."""
+    """Return the current status of one container of a task that should be running."""
     status = ContainerStatus()
     status.CopyFrom(before)
     container = sight.containers.get(spec.name)
@@ -69,17 +69,17 @@ def status_now(
 
 
 def is_done(task: TaskSpec, status: ContainerStatus) -> bool:
-    """It has ended, and is not restarted."""
+    """Return whether the container has exited and will not be restarted."""
     return status.state == CONTAINER_STATE_ENDED and not is_restarted(task, status)
 
 
 def has_failed(task: TaskSpec, status: ContainerStatus) -> bool:
-    """It has ended badly, and is not restarted."""
+    """Return whether the container has failed and will not be restarted."""
     return is_done(task, status) and bool(status.exit_code or status.killed_because)
 
 
 def _is_news(before: ContainerStatus, container: Container) -> bool:
-    """Say whether this end was not dealt with yet."""
+    """Return whether this exit has not been processed yet."""
     return before.run_id != container.run_id or before.state == CONTAINER_STATE_RUNNING
 
 
@@ -124,23 +124,23 @@ def _why_it_must_end(
     container: Container, hook: HookResult | None, startup: ProbeState, liveness: ProbeState
 ) -> str:
     if hook is not None and hook.run_id == container.run_id and hook.failed:
-        return f"its post-start hook failed: {hook.failed}"
+        return f"post-start hook failed: {hook.failed}"
     for name, state in ((Kind.STARTUP, startup), (Kind.LIVENESS, liveness)):
         if state.verdict is False:
-            return f"its {name} probe failed: {state.why}"
-    return f"its {container.why_unhealthy}" if container.unhealthy else ""
+            return f"{name} probe failed: {state.why}"
+    return container.why_unhealthy
 
 
 def _what_it_suffers_from(
     status: ContainerStatus, container: Container, readiness: ProbeState
 ) -> str:
     if readiness.verdict is False:
-        return f"its readiness probe failed: {readiness.why}"
+        return f"readiness probe failed: {readiness.why}"
     if not status.started:
-        return "it is starting"
+        return "starting"
     if container.healthy is False:
-        return "its health check fails"
-    return "" if status.ready else "its readiness probe has not passed yet"
+        return "health check is failing"
+    return "" if status.ready else "readiness probe has not passed yet"
 
 
 def _at_its_end(
@@ -165,26 +165,18 @@ def _at_its_end(
     status.back_off_until_ms = now_ms + round(delay_s * 1000)
     if delay_s:
         status.message = (
-            f"CrashLoopBackOff: back-off {delay_s:g} s restarting {status.name}, "
-            + _last(status, ended)
+            f"CrashLoopBackOff: back-off {delay_s:g} s restarting {status.name}; "
+            f"last run: {status.message}"
         )
 
 
-def _last(status: ContainerStatus, ended: Exit) -> str:
-    if status.killed_because:
-        return f"because {status.killed_because}"
-    words = how_it_ended(ended)
-    how = words.removeprefix("it ended ")
-    return f"because {words}" if how == words else f"last ended {how}"
-
-
 def _code(ended: Exit) -> int:
-    """Return the exit code; what ended with an error has none that says so."""
+    """Return the exit code, which is never 0 after an error or an OOM kill."""
     return ended.code or (1 if ended.oom_killed or ended.error else 0)
 
 
 def count_restart(status: ContainerStatus) -> ContainerStatus:
-    """Return the status to write down before a container is restarted."""
+    """Return the status to checkpoint before a container is restarted."""
     counted = ContainerStatus()
     counted.CopyFrom(status)
     counted.state = CONTAINER_STATE_WAITING
@@ -194,14 +186,16 @@ def count_restart(status: ContainerStatus) -> ContainerStatus:
 
 
 def is_restart_due(task: TaskSpec, status: ContainerStatus, now_ms: int) -> bool:
-    """It has ended, is to be restarted in place, and its back-off is over."""
+    """Return whether the container has exited, restarts in place, and its back-off has expired."""
     ended = status.state == CONTAINER_STATE_ENDED and is_restarted(task, status)
     return ended and now_ms >= until_ms(status, now_ms)
 
 
 def until_ms(status: ContainerStatus, now_ms: int) -> int:
-    """Return when a back-off is over: now, when managers' time was set back so far meanwhile that
-    it cannot be right.
+    """Return when the back-off expires.
+
+    Returns `now_ms` if the stored deadline is too far ahead, because the managers' clock was set
+    back.
     """
     is_plausible = status.back_off_until_ms <= now_ms + round(BACK_OFF_MAX_S * 1000)
     return status.back_off_until_ms if is_plausible else now_ms

@@ -1,4 +1,4 @@
-"""Counts what probes find, as Kubernetes does. Pure: whoever makes the attempts tells of them.
+"""Applies Kubernetes' success and failure thresholds to probe results. Performs no I/O.
 
 Source: https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#container-probes
 """
@@ -19,7 +19,7 @@ FAILURES = 3
 
 
 class Kind(StrEnum):
-    """What a probe is asked for."""
+    """The purpose of a probe."""
 
     STARTUP = "startup"
     READINESS = "readiness"
@@ -27,55 +27,56 @@ class Kind(StrEnum):
 
 
 ProbeKey: TypeAlias = tuple[str, Kind]
-"""Of which container, and which of its probes."""
+"""A container name and a probe kind."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeState:
-    """What one probe has found in one run of its container."""
+    """The results of one probe during one run of its container."""
 
     run_id: str
     passes: int = 0
-    """In a row."""
+    """Consecutive successes."""
     failures: int = 0
-    """In a row."""
-    tried_ms: int | None = None
+    """Consecutive failures."""
+    last_attempt_ms: int | None = None
     """When the last attempt ended."""
     verdict: bool | None = None
-    """Whether it passes; None while too few attempts agree."""
+    """Whether the probe passes; None until a threshold is reached."""
     why: str = ""
-    """What it found when it came to that verdict, if it is bad."""
+    """The error of the attempt that reached the failure threshold."""
 
     def after(self, probe: Probe, *, passed: bool, why: str, now_ms: int) -> ProbeState:
         """Return the state after one more attempt."""
         if passed:
             passes = self.passes + 1
-            found = replace(self, passes=passes, failures=0, tried_ms=now_ms)
+            found = replace(self, passes=passes, failures=0, last_attempt_ms=now_ms)
             if passes >= (probe.success_threshold or SUCCESSES):
                 return replace(found, verdict=True, why="")
             return found
         failures = self.failures + 1
-        found = replace(self, passes=0, failures=failures, tried_ms=now_ms)
+        found = replace(self, passes=0, failures=failures, last_attempt_ms=now_ms)
         if failures >= (probe.failure_threshold or FAILURES) and self.verdict is not False:
             return replace(found, verdict=False, why=why)
         return found
 
     def due_ms(self, probe: Probe, started_ms: int, now_ms: int) -> int:
-        """Return when the next attempt is due in a run that began at `started_ms`. It is now
-        when time was set back behind what has happened.
+        """Return when the next attempt is due, for a run that started at `started_ms`.
+
+        Recorded times that are in the future, because the clock was set back, are ignored.
         """
         first_ms = now_ms
         if started_ms <= now_ms:
             first_ms = started_ms + round(probe.initial_delay_s * 1000)
-        if self.tried_ms is None or self.tried_ms > now_ms:
+        if self.last_attempt_ms is None or self.last_attempt_ms > now_ms:
             return first_ms
-        return max(first_ms, self.tried_ms + round((probe.period_s or PERIOD_S) * 1000))
+        return max(first_ms, self.last_attempt_ms + round((probe.period_s or PERIOD_S) * 1000))
 
 
 def probe_of(container: ContainerSpec, kind: Kind) -> Probe | None:
-    """Return a container's probe of one kind; None when it has none."""
+    """Return a container's probe of the given kind, or None."""
     field = f"{kind}_probe"
-    if not container.HasField(field):  # type: ignore[arg-type]  # a name of one of its fields
+    if not container.HasField(field):  # type: ignore[arg-type]  # a valid field name
         return None
     probe: Probe = getattr(container, field)
     return probe

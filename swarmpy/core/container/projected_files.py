@@ -1,4 +1,4 @@
-"""What a container is shown of configs and secrets: files and environment variables. Pure."""
+"""Projects configs and secrets into a container as files and environment variables."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from swarmpy.pb.types_pb2 import FileReference
 MODE = 0o444
 
 Find: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
-"""Returns what a reference of a kind ("config" or "secret") means now."""
+"""Resolves a reference to its current spec. The first argument is "config" or "secret"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,17 +31,17 @@ class ShownFile:
     gid: int
     mode: int
     directory: str = ""
-    """The directory that is mounted as a whole; empty: only the file is."""
+    """The directory that is mounted as a whole; empty if only the file is mounted."""
     live: bool = False
-    """It changes in place."""
+    """The file is updated in place."""
     secret: bool = False
 
 
 def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str]) -> list[ShownFile]:
-    """Return every file of an expanded container. `values` are the template's, for its task.
+    """Return all files of an expanded container. `values` is the task's template context.
 
     Raises:
-        TaskRefused: what is referred to is not there, or cannot be filled in.
+        TaskRefused: a referenced object is missing, or a template cannot be rendered.
     """
     return [
         file
@@ -53,11 +53,13 @@ def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str])
 
 
 def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
-    """Return the task with its containers' environment out of configs and secrets filled in, and
-    every template of environment, host name and mounts, and every $(NAME) where one is meant.
+    """Return a copy of the task with all references and templates expanded.
+
+    This adds the variables from configs and secrets, renders the templates in the environment,
+    hostname and mounts, and expands $(NAME) in containers that enable it.
 
     Raises:
-        TaskRefused: as `shown_files`.
+        TaskRefused: as in `projected_files`.
     """
     copy = Task()
     copy.CopyFrom(task)
@@ -79,7 +81,7 @@ def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
 
 
 def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
-    """Fill in $(NAME), also of the variables that the task itself is given."""
+    """Expand $(NAME) references, including those to task-level variables."""
     environment = expand_all({**given, **container.environment})
     container.environment.update(environment)
     for words in (container.command, container.args):
@@ -87,7 +89,7 @@ def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
 
 
 def uses_templates(task: Task) -> bool:
-    """Say whether `expanded` needs `values` for it, as far as its spec tells."""
+    """Return whether the task's spec contains a template."""
     return any(
         is_template(text)
         for container in all_containers(task.spec)
@@ -132,14 +134,14 @@ def _files(
 def _found(kind: str, reference: FileReference, find: Find) -> ConfigSpec | SecretSpec:
     spec = find(kind, reference)
     if spec is None:
-        raise TaskRefused(f"{kind} {reference.name!r} did not come with the task")
+        raise TaskRefused(f"{kind} {reference.name!r} was not sent to the node with the task")
     return spec
 
 
 def _parts(
     kind: str, reference: FileReference, spec: ConfigSpec | SecretSpec
 ) -> Mapping[str, bytes]:
-    """Return key -> data of what a reference asks for."""
+    """Return the data that a reference selects, by key."""
     if not reference.key:
         return contents(spec)
     if reference.key not in spec.entries:
@@ -159,9 +161,9 @@ def _variables(source: EnvironmentSource, find: Find) -> Iterator[tuple[str, str
         raise
     if source.variable and len(parts) > 1:
         raise TaskRefused(
-            f"variable {source.variable} is to be one key of {kind} {reference.name!r}, "
-            f"which has {len(parts)}",
-            remedy="name the key",
+            f"variable {source.variable} needs a single value, but {kind} {reference.name!r} "
+            f"has {len(parts)} keys",
+            remedy="specify the key",
         )
     for key, data in parts.items():
         name = source.variable or source.prefix + (key or reference.name)
@@ -176,7 +178,7 @@ def _rendered(
     find: Find,
     values: Mapping[str, str],
 ) -> bytes:
-    """Return a file's data with its template filled in: it sees what its container does."""
+    """Render a templated file. It can read only its container's variables, configs and secrets."""
 
     def other(of_kind: str, name: str) -> str:
         references = container.configs if of_kind == "config" else container.secrets
@@ -186,8 +188,8 @@ def _rendered(
                 if len(parts) == 1:
                     return _text(f"{of_kind} {name!r}", next(iter(parts.values())))
         raise TaskRefused(
-            f"{kind} {reference.name!r} has {{{{{of_kind} {name!r}}}}}, "
-            f"and its container has no {of_kind} of this name that is one file"
+            f"{kind} {reference.name!r} uses {{{{{of_kind} {name!r}}}}}, "
+            f"but the container has no single-file {of_kind} with that name"
         )
 
     what = f"{kind} {reference.name!r}"
@@ -215,7 +217,9 @@ def _text(what: str, data: bytes) -> str:
     try:
         text = data.decode()
     except UnicodeDecodeError as wrong:
-        raise TaskRefused(f"{what} is no text: {wrong.reason} at byte {wrong.start}") from wrong
+        raise TaskRefused(
+            f"{what} is not valid UTF-8: {wrong.reason} at byte {wrong.start}"
+        ) from wrong
     if "\0" in text:
-        raise TaskRefused(f"{what} has a zero byte, which no text has")
+        raise TaskRefused(f"{what} contains a NUL byte")
     return text

@@ -1,4 +1,4 @@
-"""What a runtime says of one container of a task."""
+"""The state of a container, as a runtime reports it."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from swarmpy.pb.types_pb2 import PortBinding
 
 @dataclass(frozen=True, slots=True)
 class Exit:
-    """How a task's container ended."""
+    """How a container exited."""
 
     code: int
-    """0-255; 128 + the signal's number when a signal ended it."""
+    """0-255; 128 + the signal number if a signal terminated it."""
     oom_killed: bool = False
     error: str = ""
     interrupted: str = ""
@@ -27,31 +27,31 @@ class Container:
     container_id: str
     running: bool
     exit: Exit | None = None
-    """Set once it has run and ended; None while it was never started or is running."""
+    """None unless the container has run and exited."""
     healthy: bool | None = None
-    """None without a health check; else whether the last checks passed. Starting is False."""
+    """Whether the health check passes; False while starting, None without a health check."""
     unhealthy: bool = False
-    """The health check has failed as often as the spec allows."""
-    check_said: str = ""
-    """What the last health check printed, as one line, where the runtime keeps it."""
+    """The health check has used up its retries."""
+    health_output: str = ""
+    """One line of the last health check's output, if the runtime records it."""
     ports: tuple[PortBinding, ...] = ()
-    """Of the task; in a pod only one container tells them."""
+    """The task's port bindings. In a pod, only one container reports them."""
     name: str = ""
-    """Which of a pod's it is; core.pod.SANDBOX names what holds them together."""
+    """The container's name within its pod; `SANDBOX` for the sandbox."""
     run_id: str = ""
-    """Another one each time that it is started; "" before that."""
+    """Changes on every start; "" before the first."""
     address: str = ""
-    """Its own, where it answers on its own ports; "": only where its ports are bound."""
+    """The container's IP address; "" if it is reachable only through its port bindings."""
     pid: int = 0
-    """Of a process in its network, as its engine's machine counts them; 0: none is known."""
+    """The host pid of a process in the container's network namespace; 0 if unknown."""
     image_digests: tuple[tuple[str, str], ...] = ()
-    """(image as the spec names it, digest), where a registry gave it one."""
+    """(image name in the spec, digest), for images that have a registry digest."""
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
 
     @property
     def why_unhealthy(self) -> str:
-        """What to tell of an unhealthy container; "" of any other."""
+        """The status message for an unhealthy container; "" for any other."""
         if not self.unhealthy:
             return ""
-        return "health check failed" + (f": {self.check_said}" if self.check_said else "")
+        return "health check failed" + (f": {self.health_output}" if self.health_output else "")

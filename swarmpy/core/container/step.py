@@ -1,4 +1,4 @@
-"""What an agent may do next for a task, and what it knows when it decides."""
+"""The inputs and outputs of the agent's task state machine: observed state and steps."""
 
 from __future__ import annotations
 
@@ -15,16 +15,17 @@ from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
 DEFAULT_GRACE_S = 10.0
 DRAIN_MAX_S = 2.0
-"""How long a task that is to stop waits, at most, until nodes leave it out of their routes and
-whoever asked it before has an answer."""
+"""The longest that a stopping task waits for nodes to remove it from their routes and for requests
+in flight to finish.
+"""
 UNDER_WAY_S = 0.5
-"""How long it then answers what came before: many programs end in the middle of it."""
+"""Additional time for requests that have already arrived; many programs drop them on stop."""
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
 MOUNT_CHECK_S = 0.5
 """How often a task checks whether an earlier container still uses its data."""
 POST_START = "post-start"
-"""`PodSight.busy` has "NAME/post-start" while such a hook runs."""
+"""`PodObservation.busy` contains "NAME/post-start" while that hook runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,30 +39,30 @@ class MountCheck:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What one node knows of one of its tasks, beside what managers say."""
+    """A node's local knowledge of one of its tasks."""
 
     status: TaskStatus
-    """As written down last."""
+    """The last reported status."""
     container: Container | None = None
-    """None when there is none."""
-    out_of_reach: bool = False
-    """The engine did not answer, so `container` says nothing."""
+    """None if the task has no container."""
+    engine_unreachable: bool = False
+    """The engine did not respond, so `container` is unknown."""
     retry_at_ms: int = 0
-    """The engine failed: it is not asked for anything before this."""
-    needs_met: bool = True
-    """The configs, secrets and networks that the task refers to are here."""
+    """After an engine failure, the earliest time for the next engine call."""
+    has_dependencies: bool = True
+    """The node has the configs, secrets and networks that the task refers to."""
     refused: str = ""
-    """Why the runtime will not run it, however often it is asked."""
+    """The error with which the runtime permanently rejected the task."""
     failed: str = ""
-    """Why this node itself stops it."""
+    """Why this node decided to stop the task."""
     stop_since_ms: int | None = None
-    """Since when this node knows that managers want it stopped."""
-    left_at_ms: int | None = None
-    """Since when no node sends it anything new."""
+    """When this node learned that the managers want the task stopped."""
+    unrouted_at_ms: int | None = None
+    """When the task had been removed from the routes of all nodes."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
     pod: PodSight = field(default_factory=PodSight)
-    """Its inside, when it is a pod; `container` is then None."""
+    """The state of a pod's containers. For a pod, `container` is None."""
 
 
 # --- steps
@@ -69,7 +70,7 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Fetch the image and make the container."""
+    """Pull the image and create the container."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,31 +80,31 @@ class CheckMounts:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start the container that was made."""
+    """Start a created container."""
 
     container: str = ""
-    """Which of a pod's; "" is a plain task's only one."""
+    """The container's name in a pod; "" for a plain task."""
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitExit:
-    """It runs: look again when it ends or its health changes."""
+    """Wait until a running container exits or its health changes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """End it: its stop signal, the grace, then by force."""
+    """Send the stop signal, and kill the container after the grace period."""
 
     grace_s: float
     because: str = ""
-    """Set when it is this node that gives it up."""
+    """The reason, if this node decided to stop the task."""
     container: str = ""
-    """As in `Start`. Its pre-stop hook is run first, within the grace."""
+    """As in `Start`. The container's pre-stop hook runs first, within the grace period."""
 
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """Start a container of a pod again, that has ended."""
+    """Restart an exited container of a pod."""
 
     container: str
 
@@ -118,7 +119,7 @@ class PostStart:
 
 @dataclass(frozen=True, slots=True)
 class AskProbe:
-    """Make one attempt of a probe of a container of a pod."""
+    """Run one probe attempt on a container of a pod."""
 
     container: str
     kind: Kind
@@ -127,30 +128,30 @@ class AskProbe:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Forget the task's containers."""
+    """Remove the task's containers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Write this status down, then tell managers."""
+    """Checkpoint this status, then send it to the managers."""
 
     status: TaskStatus
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Look again at this time, or earlier when something happens."""
+    """Wait until this time, or until something changes."""
 
     until_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class Nothing:
-    """Look again when managers want something else."""
+    """Wait until the assignment changes."""
 
 
 PodStep: TypeAlias = Start | Stop | Restart | PostStart | AskProbe
-"""What is done to one container of a pod, while others go on."""
+"""Steps that act on one container of a pod, concurrently with steps for the others."""
 Step: TypeAlias = (
     Prepare | Start | AwaitExit | Stop | Remove | Report | Wait | Nothing
     | Restart | PostStart | AskProbe | CheckMounts
@@ -159,17 +160,17 @@ ASKED_OF_THE_ENGINE = (Prepare, CheckMounts, Start, Stop, Remove, Restart)
 
 
 def retry_delay_s(failures: int) -> float:
-    """Return how long to leave an engine alone that failed so often in a row."""
+    """Return the back-off delay after this many consecutive engine failures."""
     return min(RETRY_MAX_S, RETRY_MIN_S * 2.0 ** min(failures - 1, 10))
 
 
 def wanted_stopped(task: Task) -> bool:
-    """Managers want it to end, whatever it does."""
+    """Return whether the task's desired state requires it to stop."""
     return task.desired_state > TASK_STATE_COMPLETE
 
 
 def grace_of(container: ContainerSpec) -> float:
-    """Return how many seconds a container has to end once it is asked to."""
+    """Return a container's stop grace period in seconds."""
     return container.stop_grace_s or DEFAULT_GRACE_S
 
 
@@ -192,12 +193,12 @@ def wait_for_mounts(task: Task, seen: Seen, now_ms: int) -> Step | None:
 
 
 def drained_ms(task: Task, seen: Seen, now_ms: int) -> int:
-    """Return until when, at most, a task that is to stop goes on because nodes may ask it."""
+    """Return the latest time until which a stopping task keeps running to drain its traffic."""
     is_reached = task.ports or task.addresses or seen.status.ports
     if seen.status.state != TASK_STATE_RUNNING or not is_reached:
         return now_ms
     since_ms = now_ms if seen.stop_since_ms is None else seen.stop_since_ms
     until_ms = since_ms + int((task.drain_s or DRAIN_MAX_S) * 1000)
-    if seen.left_at_ms is None or task.drain_s:
+    if seen.unrouted_at_ms is None or task.drain_s:
         return until_ms
-    return min(until_ms, seen.left_at_ms + (int(UNDER_WAY_S * 1000) if task.ports else 0))
+    return min(until_ms, seen.unrouted_at_ms + (int(UNDER_WAY_S * 1000) if task.ports else 0))

@@ -28,7 +28,7 @@ _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
-    """Return the text with every variable that `environment` has in its place."""
+    """Replace each $(NAME) that `environment` defines with its value."""
 
     def value(found: re.Match[str]) -> str:
         if found[2] is None:
@@ -39,9 +39,7 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
 
 
 def expand_all(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment with its own variables in their places; what refers to itself, also
-    by way of others, stays as it is written there.
-    """
+    """Expand the references between the variables. Circular references are left unexpanded."""
     done: dict[str, str] = {}
 
     def resolve(name: str, above: tuple[str, ...]) -> str:

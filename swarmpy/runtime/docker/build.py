@@ -1,6 +1,7 @@
-"""Builds images with `docker build` on this machine's engine, and pushes them to their registry.
+"""Builds images with `docker build` on the local engine, and pushes them to their registry.
 
-The program rather than the engine's API: it alone has BuildKit, which most Dockerfiles ask for.
+It uses the CLI instead of the engine's API because most Dockerfiles need BuildKit, which only the
+CLI provides.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ ID_FILE = "id"
 
 
 def build_image(build: ImageBuild) -> str:
-    """Build an image and return what containers are to call it. It says how far it is on stderr.
+    """Build an image and return the reference for containers to use. Progress goes to stderr.
 
     Raises:
-        EngineUnavailable: there is no docker program.
-        ImageMissing: the build failed, or the registry did not take the image.
+        EngineUnavailable: the docker CLI is not installed.
+        ImageMissing: the build or the push failed.
     """
-    with tempfile.TemporaryDirectory() as directory:  # nobody else reads it
+    with tempfile.TemporaryDirectory() as directory:  # readable only by this user
         for name, path in _secret_files(build, Path(directory)).items():
             path.write_bytes(build.secrets[name])
         _run(build, build_argv(build, Path(directory)), build.dockerfile)
@@ -43,7 +44,7 @@ def _secret_files(build: ImageBuild, directory: Path) -> dict[str, Path]:
 
 
 def build_argv(build: ImageBuild, directory: Path) -> list[str]:
-    """Return the command that builds an image, with its secrets' files and that of its id."""
+    """Return the build command. The secret files and the image id file are in `directory`."""
     argv = ["docker", "build", "--iidfile", str(directory / ID_FILE), "--tag", build.image]
     for name, path in _secret_files(build, directory).items():
         argv.append(f"--secret=id={name},src={path}")
@@ -56,17 +57,17 @@ def build_argv(build: ImageBuild, directory: Path) -> list[str]:
 
 def _run(build: ImageBuild, argv: list[str], typed: str = "") -> None:
     environment = dict(os.environ)
-    if build.secrets or "ssh" in build.options:  # older programs use it when they are told to
+    if build.secrets or "ssh" in build.options:  # older CLIs use BuildKit only on request
         environment.setdefault("DOCKER_BUILDKIT", "1")
     try:
         done = subprocess.run(argv, input=typed.encode(), stdout=2, env=environment, check=False)
     except FileNotFoundError:
         raise EngineUnavailable(
-            f"image {build.image} is to be built, and there is no docker program here",
-            remedy="install it, or build the image elsewhere and name it under image",
+            f"cannot build image {build.image}: the docker command was not found",
+            remedy="install the Docker CLI, or build the image elsewhere and set `image`",
         ) from None
     if done.returncode:
         raise ImageMissing(
-            f"image {build.image}: `{' '.join(argv[:2])}` ended with {done.returncode}",
-            remedy="its own message is above",
+            f"image {build.image}: `{' '.join(argv[:2])}` failed with exit code {done.returncode}",
+            remedy="see its output above",
         )

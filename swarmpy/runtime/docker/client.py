@@ -1,14 +1,12 @@
-"""Calls the Docker Engine through docker-py: from a bounded number of threads, with a time limit.
+"""The client for the Docker Engine API.
 
-Starts and removals have threads of their own, because an engine that removes many containers at
-once may deadlock (seen with 20.10): never more than two at a time.
+Ordinary calls go through docker-py, in bounded thread pools and with a timeout. Pulls and removals
+have their own pools. At most two removals run at a time, because more can deadlock the engine (seen
+with 20.10).
 
-Opens one endless answer of the Docker Engine, on a connection of its own and without a thread.
-
-For logs, exec and statistics: docker-py would hold a thread for each, and cannot be interrupted.
-HTTP/1.0 asks the engine for an answer that simply ends when the connection does.
-
-Finds out whether a Docker Engine answers, quickly and without keeping a connection.
+Logs, exec and statistics use `open_stream`, which needs one connection each and no thread;
+docker-py would block a thread per stream and cannot be interrupted. Its GET requests use HTTP/1.0,
+so that the response is not chunked and ends when the connection closes.
 """
 
 from __future__ import annotations
@@ -36,12 +34,12 @@ ANSWER_TIMEOUT_S = 5
 
 
 def engine_version(docker_host: str | None) -> str:
-    """Return what answers, such as "docker 20.10.24".
+    """Return the engine's version, such as "docker 20.10.24", using a temporary connection.
 
-    `docker_host` is a URL as in DOCKER_HOST; None asks the environment, then the usual socket.
+    `docker_host` is a URL as in DOCKER_HOST. None means that variable, or else the default socket.
 
     Raises:
-        EngineUnavailable: saying why, and what to do.
+        EngineUnavailable: the engine does not respond.
     """
     try:
         if docker_host is None:
@@ -54,13 +52,14 @@ def engine_version(docker_host: str | None) -> str:
             client.close()
     except DockerException as error:
         raise EngineUnavailable(
-            f"no Docker Engine answers at {docker_host or 'the usual socket'}: {error}",
+            "cannot connect to the Docker Engine at "
+            f"{docker_host or 'the default socket'}: {error}",
             remedy="start it (systemctl start docker), or choose --runtime process",
         ) from error
 
 
 def docker_answers(docker_host: str | None = None) -> bool:
-    """Tell whether an engine answers."""
+    """Return whether the engine responds."""
     try:
         engine_version(docker_host)
     except EngineUnavailable:
@@ -74,30 +73,32 @@ CHUNK_BYTES = 32 << 10
 
 Stream: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Refusal: TypeAlias = Callable[[int, str], SwarmPyError]
-"""Makes the error from the HTTP status and the engine's words."""
+"""Builds an error from the HTTP status and the engine's message."""
 
 
 @contextlib.asynccontextmanager
 async def open_stream(
     url: str, target: str, refusal: Refusal, body: dict[str, Any] | None = None
 ) -> AsyncGenerator[Stream, None]:
-    """Ask for `target`; with a body, POST it and take over the connection in both directions.
+    """GET `target`; or, with a body, POST it and upgrade to a bidirectional stream.
 
     Raises:
-        EngineUnavailable: the engine does not answer.
-        what `refusal` makes of another answer than the one asked for.
+        EngineUnavailable: the engine does not respond.
+        SwarmPyError: the result of `to_error`, for an unexpected HTTP status.
     """
     try:
         async with asyncio.timeout(HEAD_TIMEOUT_S):
             reader, writer = await _connect(url)
     except (OSError, TimeoutError) as error:
-        raise EngineUnavailable(f"the Docker Engine at {url} does not answer: {error}") from error
+        raise EngineUnavailable(f"cannot connect to the Docker Engine at {url}: {error}") from error
     try:
         try:
             async with asyncio.timeout(HEAD_TIMEOUT_S):
                 await _ask(reader, writer, _request(target, body), refusal)
         except (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError) as error:
-            raise EngineUnavailable(f"the Docker Engine at {url} broke off: {error}") from error
+            raise EngineUnavailable(
+                f"lost the connection to the Docker Engine at {url}: {error}"
+            ) from error
         yield reader, writer
     finally:
         writer.close()
@@ -112,7 +113,7 @@ async def _connect(url: str) -> Stream:
     if place.scheme in {"tcp", "http"} and place.hostname:
         return await asyncio.open_connection(place.hostname, place.port or 2375)
     raise EngineUnavailable(
-        f"logs and exec do not work through {url}", remedy="use a unix:// or tcp:// engine"
+        f"logs and exec are not supported over {url}", remedy="use a unix:// or tcp:// engine"
     )
 
 
@@ -148,22 +149,22 @@ T = TypeVar("T")
 Work = Callable[[APIClient], T]
 
 CALL_TIMEOUT_S = 60
-"""Far more than any call takes on a loaded machine; an engine that hangs is noticed after it."""
+"""Far longer than any call takes on a loaded host, so that only a hung engine reaches it."""
 CALLS_AT_ONCE = 8
-"""More do not make an engine start containers faster; they only wait inside it."""
+"""More concurrent calls do not start containers faster; they only queue inside the engine."""
 REMOVALS_AT_ONCE = 2
 PULLS_AT_ONCE = 3
 
 
 USUAL_SOCKET = "unix:///var/run/docker.sock"
-REMEDY = "see that it runs (docker version) and that this user may use it"
+REMEDY = "run `docker version` to check that the engine is running and this user can access it"
 
 
 class Engine:
-    """One Docker Engine. Making one does not contact it."""
+    """A client for one Docker Engine. It connects on first use."""
 
     def __init__(self, docker_host: str | None) -> None:
-        """`docker_host` is a URL as in DOCKER_HOST; None asks the environment, then the usual
+        """`docker_host` is a URL as in DOCKER_HOST. None means that variable, or else the default
         socket.
         """
         self.url = docker_host or os.environ.get("DOCKER_HOST") or USUAL_SOCKET
@@ -175,7 +176,7 @@ class Engine:
         self._connecting = threading.Lock()
 
     def client(self) -> APIClient:
-        """Return the connected client. Only for threads: it waits for the engine."""
+        """Return the connected client. This blocks, so call it only from worker threads."""
         with self._connecting:
             if self._client is None:
                 _check_socket(self.url)
@@ -188,10 +189,10 @@ class Engine:
             return self._client
 
     async def check(self) -> None:
-        """Return when it answers, beside all calls under way.
+        """Ping the engine from a dedicated thread, so that other calls cannot delay it.
 
         Raises:
-            EngineUnavailable: it does not.
+            EngineUnavailable: the engine does not respond.
         """
 
         def answer(client: APIClient) -> None:
@@ -199,27 +200,28 @@ class Engine:
             try:
                 client.get(f"{client.base_url}/_ping", timeout=ANSWER_TIMEOUT_S).raise_for_status()
             except Timeout:
-                raise TimeoutError(f"it is silent for {ANSWER_TIMEOUT_S} s") from None
+                raise TimeoutError(f"no response within {ANSWER_TIMEOUT_S} s") from None
 
-        await asyncio.wrap_future(self.submit(self._checks, "answer", answer))
+        await asyncio.wrap_future(self.submit(self._checks, "respond", answer))
 
     async def ask(self, what: str, work: Work[T]) -> T:
-        """Return what `work` does. `what` completes "could not ...", for people.
+        """Run `work` and return its result. `action` completes the message "could not ...".
 
         Raises:
-            EngineUnavailable: it does not answer, or cannot do that now.
+            EngineUnavailable: the engine does not respond, or returns an error.
         """
         return await asyncio.wrap_future(self.submit(self.calls, what, work))
 
     async def change(
         self, what: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None
     ) -> T:
-        """Do the same for something that changes the engine: whoever is cancelled meanwhile
-        goes on only when it has happened, or not.
+        """Like `call`, for an operation that changes the engine's state.
+
+        If the caller is cancelled, the cancellation is delayed until the operation has finished.
 
         Raises:
-            EngineUnavailable: it does not answer.
-            TaskRefused: it will not do that.
+            EngineUnavailable: the engine does not respond.
+            TaskRefused: the engine rejects the operation.
         """
         future = asyncio.wrap_future(self.submit(pool or self.calls, what, work, TaskRefused))
         try:
@@ -227,7 +229,7 @@ class Engine:
         except asyncio.CancelledError:
             await asyncio.wait([future])
             if not future.cancelled():
-                future.exception()  # whoever wanted to know it is gone
+                future.exception()  # mark the exception as retrieved; the caller was cancelled
             raise
 
     def submit(
@@ -237,7 +239,7 @@ class Engine:
         work: Work[T],
         refusal: type[SwarmPyError] = EngineUnavailable,
     ) -> Future[T]:
-        """Do `work` in a thread of `pool`. The future raises only SwarmPyErrors."""
+        """Run `work` in a thread of `pool`. The future raises only SwarmPyError."""
 
         def run() -> T:
             try:
@@ -248,10 +250,10 @@ class Engine:
         try:
             return pool.submit(run)
         except RuntimeError as error:
-            raise EngineUnavailable(f"could not {what}: this node is closing") from error
+            raise EngineUnavailable(f"could not {what}: this node is shutting down") from error
 
     def close(self) -> None:
-        """End the threads. Calls under way end by themselves, those that wait are dropped."""
+        """Shut down the thread pools. Running calls finish, and queued calls are cancelled."""
         for pool in (self.calls, self.removals, self.pulls, self._checks):
             pool.shutdown(wait=False, cancel_futures=True)
         if self._client is not None:
@@ -259,7 +261,7 @@ class Engine:
 
 
 def _check_socket(url: str) -> None:
-    """Raise OSError when nobody listens: docker-py would leave its own socket open."""
+    """Raise OSError if nothing listens on the socket. docker-py would leak its socket then."""
     scheme, _, path = url.partition("://")
     if scheme == "unix":
         with socket.socket(socket.AF_UNIX) as probe:
@@ -270,8 +272,9 @@ def _check_socket(url: str) -> None:
 def in_our_words(
     url: str, what: str, error: Exception, refusal: type[SwarmPyError]
 ) -> SwarmPyError:
-    """Return the error of this project for what docker-py raised; `refusal` is for what an
-    engine says, rather than for its silence.
+    """Translate a docker-py exception to a SwarmPyError.
+
+    An error response other than 503 becomes `to_error`; anything else EngineUnavailable.
     """
     if isinstance(error, APIError) and error.status_code is not None:
         words = str(error.explanation or error).strip()

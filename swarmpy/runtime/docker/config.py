@@ -1,12 +1,6 @@
-"""Turns a task into what the Docker Engine is asked to create. Pure; argv only, never a shell.
+"""Translates a task into a Docker container create request. Performs no I/O.
 
-Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
-
-What a container shares with its node, or is allowed or denied there. Pure.
-
-Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
-
-What a container is given of its node's devices, and where its lines go. Pure.
+Commands are passed as argv, never through a shell.
 
 Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
 """
@@ -40,9 +34,7 @@ from swarmpy.runtime.task_files import KeptFile
 
 
 def device_settings(spec: ContainerSpec) -> dict[str, Any]:
-    """Return the part of HostConfig that is about devices and logs; nothing where the spec asks
-    for nothing.
-    """
+    """Return the HostConfig fields for devices and logging that the spec sets."""
     settings: dict[str, Any] = {}
     if spec.devices:
         settings["Devices"] = [_device(text) for text in spec.devices]
@@ -73,7 +65,9 @@ def _request(request: DeviceRequest) -> dict[str, Any]:
 
 
 def host_settings(spec: ContainerSpec) -> dict[str, Any]:
-    """Return this part of HostConfig; nothing where the spec asks for nothing."""
+    """Return the HostConfig fields for namespaces, privileges, DNS and tuning that the
+    spec sets.
+    """
     host = spec.host
     settings: dict[str, Any] = {
         "Privileged": host.privileged,
@@ -114,7 +108,7 @@ def _shares(host: HostOptions) -> dict[str, Any]:
 
 
 def _swappiness(host: HostOptions) -> dict[str, int]:
-    """Return it apart: 0 means something."""
+    """Swappiness is handled separately because 0 is a meaningful value."""
     return {"MemorySwappiness": host.swappiness} if host.HasField("swappiness") else {}
 
 
@@ -151,9 +145,9 @@ class ContainerPlan:
 
     name: str
     body: Json
-    """Of POST /containers/create."""
-    further_networks: Mapping[str, Json]
-    """Network name -> endpoint settings. Older engines create with the first alone."""
+    """The body of POST /containers/create."""
+    extra_networks: Mapping[str, Json]
+    """Endpoint settings by network name. Older engines accept only one network at creation."""
 
 
 def plan_container(
@@ -163,14 +157,16 @@ def plan_container(
     node_id: str,
     address: str,
 ) -> ContainerPlan:
-    """Return the container of a task. `networks` are those it refers to, by id; `files` its
-    configs and secrets; its target ports are published on free ports of `address`.
+    """Return the create request for a task's container.
+
+    `networks` are the task's networks by id, and `files` its configs and secrets. Its target ports
+    are bound to ephemeral ports of `address`.
 
     Raises:
-        TaskRefused: the task has no container, or several.
+        TaskRefused: the task does not have exactly one container.
     """
     if len(task.spec.containers) != 1:
-        raise TaskRefused("the docker runtime runs one container a task")
+        raise TaskRefused("the docker runtime expects exactly one container in a plain task")
     spec = task.spec.containers[0]
     endpoints = _endpoints(task, networks)
     on_host = any(is_host(network) for network in networks.values())
@@ -228,9 +224,10 @@ def plan_container(
 
 
 def _host_port(port: PortConfig, address: str) -> dict[str, str]:
-    """Return where a port answers on its node: at any free one, which other nodes are told of; or,
-    published by the host alone, at its number and every address, unless `address` is for this
-    machine alone.
+    """Return the host binding of a port.
+
+    A routing mesh port gets an ephemeral port on `address`, which is reported to other nodes. A
+    host-mode port is bound to its published number on all addresses, unless `address` is loopback.
     """
     if port.mode != PUBLISH_MODE_HOST:
         return {"HostIp": address, "HostPort": ""}
@@ -239,7 +236,7 @@ def _host_port(port: PortConfig, address: str) -> dict[str, str]:
 
 
 def container_name(task: Task) -> str:
-    """Return `<service>.<slot or node>.<task id>`, which people read in `docker ps`."""
+    """Return `<service>.<slot or node>.<task id>`, the name shown by `docker ps`."""
     return f"{task.service_name or 'task'}.{task.slot or task.node_id or 0}.{task.id}"
 
 
@@ -249,7 +246,7 @@ def port_key(port: PortConfig) -> str:
 
 
 def use_image(plan: ContainerPlan, spec: ContainerSpec, reference: str, digest: str) -> None:
-    """Let a plan make its container of `reference`, and remember what its image's name meant."""
+    """Set the plan's image to `reference`, and record the spec's image and digest in labels."""
     plan.body["Image"] = reference
     if digest:
         plan.body["Labels"] |= {IMAGE_LABEL: spec.image, DIGEST_LABEL: digest}
@@ -280,13 +277,13 @@ def _endpoints(task: Task, networks: Mapping[str, Network]) -> dict[str, Json]:
 
 
 def _limits(limits: Resources) -> Json:
-    """Return what bounds a container; 0 is without bound."""
+    """Return the container's resource limits; 0 means unlimited."""
     bounds: Json = {"NanoCpus": limits.nano_cpus, "Memory": limits.memory_bytes}
     return bounds | ({"PidsLimit": limits.pids} if limits.pids else {})
 
 
 def _made_bind(mount: Mount) -> str:
-    """Return a bind in the engine's old form, whose source it makes where it is missing."""
+    """Return a mount in the legacy `Binds` format, which creates a missing source directory."""
     options = ["ro" if mount.read_only else "rw", *filter(None, [mount.propagation])]
     return f"{mount.source}:{mount.target}:{','.join(options)}"
 
@@ -311,7 +308,7 @@ def _file_mount(file: KeptFile) -> Json:
 
 
 def _health_check(check: HealthCheck) -> Json:
-    """Return a check in nanoseconds; 0 leaves a duration to the image, then to the engine."""
+    """Return the health check in nanoseconds. 0 selects the image's or the engine's default."""
     return {
         "Test": list(check.test),
         "Interval": _nanoseconds(check.interval_s),

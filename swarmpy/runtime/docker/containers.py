@@ -1,8 +1,7 @@
-"""The containers of one node on its engine: makes, starts, finds and removes them, by task.
+"""Creates, starts, inspects and removes one node's Docker containers, by task.
 
-In a pod each container has a name; in a plain task the name of its only one is "".
-
-Calls to the engine about one container that somebody may have made, or removed, already.
+Each container of a pod has a name; the only container of a plain task has the name "". The
+operations tolerate containers that were already created or removed.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ from swarmpy.runtime.task_files import forget_files, keep_files, memory_director
 
 
 def inspect(client: APIClient, container_id: str) -> Json | None:
-    """Return what the engine says of a container; None when it is gone."""
+    """Return the engine's inspection of a container, or None if it does not exist."""
     try:
         found: Json = client.inspect_container(container_id)
     except NotFound:
@@ -57,7 +56,7 @@ def image_user(client: APIClient, image: str) -> str:
 
 
 def create(client: APIClient, plan: ContainerPlan) -> str | None:
-    """Create and connect a container; return its id, or None when its image is not here."""
+    """Create and connect a container. Return its id, or None if its image is missing."""
     try:
         made: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
         made_id = str(made["Id"])
@@ -67,19 +66,19 @@ def create(client: APIClient, plan: ContainerPlan) -> str | None:
         made_id = _made_before(client, plan) if error.status_code == 409 else ""
         if not made_id:
             raise
-    connect(client, made_id, dict(plan.further_networks))
+    connect(client, made_id, dict(plan.extra_networks))
     return made_id
 
 
 def _body(client: APIClient, plan: ContainerPlan) -> Json:
-    if not plan.further_networks or not takes_all_networks(client):
+    if not plan.extra_networks or not takes_all_networks(client):
         return plan.body
     first = plan.body["NetworkingConfig"]["EndpointsConfig"]
-    return plan.body | {"NetworkingConfig": {"EndpointsConfig": {**first, **plan.further_networks}}}
+    return plan.body | {"NetworkingConfig": {"EndpointsConfig": {**first, **plan.extra_networks}}}
 
 
 def _made_before(client: APIClient, plan: ContainerPlan) -> str:
-    """Return the id of the container that has the name, if it is the same task's; else ""."""
+    """Return the id of the existing container of that name if it has the same task, else ""."""
     found = inspect(client, plan.name)
     labels = found["Config"]["Labels"] if found else {}
     wanted = plan.body["Labels"]
@@ -88,13 +87,13 @@ def _made_before(client: APIClient, plan: ContainerPlan) -> str:
 
 
 def remove(client: APIClient, container_id: str) -> None:
-    """Remove a container by force, with the volumes of it alone."""
+    """Force-remove a container and its anonymous volumes."""
     try:
         client.remove_container(container_id, v=True, force=True)
     except NotFound:
         return
     except APIError as error:
-        if error.status_code != 409:  # somebody else removes it already
+        if error.status_code != 409:  # removal is already in progress
             raise
 
 
@@ -103,14 +102,14 @@ REMOVE_POLL_S = 0.1
 ADDRESS_POLLS = 20
 ADDRESS_POLL_S = 0.1
 ADDRESS_HELD = "Address already in use"
-"""What an engine says of an address that another container has."""
+"""The engine's error for an IP address that another container has."""
 
 
 class Containers:
-    """Knows which container belongs to which task.
+    """Maps tasks to their containers.
 
-    The engine is asked for all of them once; from then on only this object makes any. What it
-    may have missed (a call without an answer) makes it ask again.
+    The containers are listed once; after that, only this object creates any. They are listed again
+    after a create call whose outcome is unknown.
     """
 
     def __init__(
@@ -127,19 +126,19 @@ class Containers:
         self._networks = Networks(engine, node_id, clock, names)
         self._pods = Pods(engine, node_id, address, self._files, self._networks)
         self._ids: dict[str, dict[str, str]] | None = None
-        """Task id -> name -> container id; None when the engine must be asked."""
+        """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
 
     async def task_ids(self) -> list[str]:
         return list(await self._known())
 
     async def names(self, task_id: str) -> list[str]:
-        """Return the names of a task's containers, the first one first, the sandbox last."""
+        """Return the names of a task's containers in order, with the sandbox last."""
         names = list((await self._known()).get(task_id, ()))
         return sorted(names, key=lambda name: name == SANDBOX)
 
     async def inspect(self, task_id: str, name: str = "") -> Json | None:
-        """Return what the engine says of a task's container (its first), None when it has none."""
+        """Inspect a task's container, by default its first. Return None if it does not exist."""
         names = await self.names(task_id)
         name = name or next(iter(names), "")
         container_id = (await self._known()).get(task_id, {}).get(name)
@@ -151,10 +150,10 @@ class Containers:
         return found
 
     async def inspect_here(self, task_id: str, name: str = "") -> Json:
-        """Do the same for a task that must have a container.
+        """Like `inspect`, for a container that must exist.
 
         Raises:
-            EngineUnavailable: it has none (any more): who looks again learns what is true.
+            EngineUnavailable: it does not exist, so the caller must inspect the task again.
         """
         found = await self.inspect(task_id, name)
         if found is None:
@@ -162,7 +161,7 @@ class Containers:
         return found
 
     async def make(self, task: Task, needs: Dependencies) -> None:
-        """Make the container and what it needs. Nothing happens to one that has been started."""
+        """Create a task's containers and their resources. Started containers are not changed."""
         if is_pod(task.spec):
             await self._networks.bring_all(task.id, needs)
             await self._pods.make(task, needs, self._bring)
@@ -182,24 +181,28 @@ class Containers:
         if inspected is not None:
             made_id = str(inspected["Id"])
             await self._engine.change(
-                "connect it", lambda c: connect(c, made_id, dict(plan.further_networks))
+                "connect the container to its networks",
+                lambda c: connect(c, made_id, dict(plan.extra_networks)),
             )
         else:
             await self._bring(task, "", plan, task.spec.containers[0], needs)
 
     def progress(self, task_id: str) -> str:
-        """Return what a task that is being made waits for."""
+        """Return a status message on what the creation of a task is waiting for."""
         return self._networks.progress(task_id) or self._images.progress(task_id)
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
-        """Let the files of a task that change in place be what they now are."""
+        """Update the live configs and secrets of a task."""
         if task.id in await self._known():
             for spec in all_containers(task.spec):
                 root = files_root(self._files, task, spec)
                 await asyncio.to_thread(refresh_files, spec, needs, root)
 
     async def start(self, task_id: str, name: str = "", *, again: bool = False) -> Json:
-        """Start, unless it runs or, but for `again`, has run; return what the engine then says."""
+        """Start a container and return its inspection.
+
+        A running container is left alone, and so is an exited one unless `again` is set.
+        """
         if name and name != SANDBOX:
             await self._start_sandbox(task_id)
         inspected = await self.inspect_here(task_id, name)
@@ -220,7 +223,7 @@ class Containers:
             return await self._engine.change("start the container", start)
 
     async def remove(self, task_id: str) -> None:
-        """Remove the containers by force, with their files and the volumes of them alone."""
+        """Force-remove a task's containers, files, and anonymous and ephemeral volumes."""
         names = await self.names(task_id)
         inspected = [await self.inspect(task_id, name) for name in names]
         for name in names:
@@ -231,20 +234,21 @@ class Containers:
         forget_files(self._files / task_id)
 
     async def remove_rest(self) -> None:
-        """Remove what is left when no container of this node is: files and unused networks."""
+        """Remove files, ephemeral volumes and unused networks, after all containers are removed."""
         forget_files(self._files)
         await self.remove_lost_volumes()
         await self._networks.remove_unused()
 
     async def remove_lost_volumes(self) -> None:
-        """Remove ephemeral volumes whose task is gone from here."""
+        """Remove the ephemeral volumes of tasks that no longer exist on this node."""
         await self._pods.remove_lost_volumes(frozenset(await self._known()))
 
-    # Inside
+    # --- internals
 
     async def _when_free(self, start: Callable[[APIClient], Json]) -> Json:
-        """Start a container. The address of one that stopped is free a moment after it is said to
-        have.
+        """Start a container, retrying while its IP address is in use.
+
+        The engine releases an address shortly after it reports the previous container as stopped.
         """
         for _ in range(ADDRESS_POLLS):
             try:
@@ -268,10 +272,12 @@ class Containers:
         self._forget(task_id, name)
 
     async def _start_sandbox(self, task_id: str) -> None:
-        """Have the sandbox run. One that has ended is not started again: its address is gone."""
+        """Start the sandbox. An exited sandbox is not restarted, because it has lost its
+        address.
+        """
         sandbox = await self.start(task_id, SANDBOX)
         if not sandbox["State"]["Running"]:
-            raise TaskRefused("the sandbox of the pod has ended")
+            raise TaskRefused("the pod sandbox has exited")
 
     def _forget(self, task_id: str, name: str) -> None:
         if self._ids is not None and task_id in self._ids:
@@ -301,7 +307,7 @@ class Containers:
         spec: ContainerSpec | None,
         needs: Dependencies,
     ) -> None:
-        """Create a container unless it is there; fetch the image of its spec if it is not here."""
+        """Create a container unless it exists, pulling its image if necessary."""
         there = (await self._known()).get(task.id, {})
         if name in there and await self.inspect(task.id, name) is not None:
             return
@@ -314,10 +320,12 @@ class Containers:
                 )
                 plan.body["User"] = non_root_user(spec, user)
         if await self._create(task, name, plan) is None:
-            raise EngineUnavailable(f"image {plan.body['Image']} was here and is gone again")
+            raise EngineUnavailable(
+                f"image {plan.body['Image']} was removed before it could be used"
+            )
 
     async def _create(self, task: Task, name: str, plan: ContainerPlan) -> str | None:
-        """Create and connect; return the container's id, or None when its image is not here."""
+        """Create and connect a container. Return its id, or None if its image is missing."""
         try:
             async with self._gpus.chosen(task, name, plan) as whole:
                 made_id = await self._engine.change(
@@ -327,7 +335,7 @@ class Containers:
         except TaskRefused as error:
             self._ids = None
             raise TaskRefused(why_refused(error.message), remedy=error.remedy) from error
-        except BaseException:  # whatever it was, and whoever was cancelled: it may be there now
+        except BaseException:  # after any other error or a cancellation, it may exist
             self._ids = None
             raise
         if made_id is not None:
@@ -335,9 +343,11 @@ class Containers:
         return made_id
 
     async def _until_gone(self, container_id: str) -> None:
-        """Return when a removal that somebody else began has ended, too."""
+        """Wait until the container is gone, in case another caller is removing it."""
         for _ in range(REMOVE_POLLS):
-            if not await self._engine.ask("inspect", lambda c: inspect(c, container_id)):
+            if not await self._engine.ask(
+                "inspect a container", lambda c: inspect(c, container_id)
+            ):
                 return
             await self._clock.sleep(REMOVE_POLL_S)
         raise EngineUnavailable(f"container {container_id[:12]} is still being removed")

@@ -1,7 +1,7 @@
-"""Wakes whoever waits for a container, by one stream of the engine's events for the whole node.
+"""Watches the engine's event stream and wakes the waiters of the affected task.
 
-An event only says "look again": what is true is what an inspection finds. So events that are lost
-while the engine restarts cost nothing but time: everybody looks again when the stream is back.
+An event only triggers an inspection, which is the source of truth. Events lost during an engine
+restart therefore cause only a delay: all waiters are woken when the stream reconnects.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ KINDS = ["start", "die", "destroy", "health_status"]
 BACK_OFF_MIN_S = 0.1
 BACK_OFF_MAX_S = 5.0
 OVERLAP_S = 2
-"""An engine subscribes a moment after it has answered: ask for what was just before, too."""
+"""The engine subscribes shortly after it responds, so slightly older events are requested too."""
 END_TIMEOUT_S = 5.0
 
 
 class EventWatch:
-    """One thread that reads the events of one node's containers, from the first waiter on."""
+    """Reads one node's container events in a thread, which starts with the first waiter."""
 
     def __init__(self, engine: Engine, node_id: str, clock: Clock) -> None:
         self._engine = engine
@@ -60,7 +60,7 @@ class EventWatch:
                 del self._waiting[task_id]
 
     def wake(self, task_id: str | None = None) -> None:
-        """Let those who wait for a task, or all, look again."""
+        """Wake the waiters of one task, or of all tasks."""
         if task_id is None:
             for events in self._waiting.values():
                 for event in events:
@@ -69,7 +69,7 @@ class EventWatch:
             event.set()
 
     async def close(self) -> None:
-        """End the stream and its thread."""
+        """Close the stream and stop its thread."""
         self._closed.set()
         if self._thread is not None:
             self._end_stream()
@@ -94,7 +94,7 @@ class EventWatch:
                 self._tell(None)
                 for event in _decoded(self._stream):
                     self._tell(event["Actor"]["Attributes"].get(TASK_LABEL, ""))
-                why = "it ended"
+                why = "the event stream ended"
             except (DockerException, RequestException, OSError, ValueError) as error:
                 why = str(error)
             if not self._closed.wait(back_off_s):
@@ -113,7 +113,7 @@ class EventWatch:
 
     def _tell(self, task_id: str | None) -> None:
         assert self._loop is not None, "the thread was started by a loop"
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits
+        with contextlib.suppress(RuntimeError):  # the loop is closed, so there are no waiters
             self._loop.call_soon_threadsafe(self.wake, task_id)
 
     def _end_stream(self) -> None:
@@ -124,7 +124,7 @@ class EventWatch:
 
 
 def _decoded(chunks: Iterator[bytes]) -> Iterator[dict[str, Any]]:
-    """Yield one event per line of a stream whose pieces end anywhere."""
+    """Yield one event per line, from chunks with arbitrary boundaries."""
     rest = b""
     for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")

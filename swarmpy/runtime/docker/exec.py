@@ -1,7 +1,4 @@
-"""Takes part in what a container itself runs: its output from the beginning on, and its input.
-
-Runs one more program in a container, with its input and output.
-"""
+"""Implements exec and attach for Docker containers."""
 
 from __future__ import annotations
 
@@ -21,7 +18,7 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 NOT_RUN = b"OCI runtime exec failed"
-"""What an engine prints in place of the program's output, because the answer has begun."""
+"""The engine reports this error as output, because the response has already started."""
 NOT_RUN_CODES = (126, 127)
 END_POLL_S = 0.02
 END_POLLS = 250
@@ -35,11 +32,11 @@ async def run_exec(
     tty: bool,
     clock: Clock,
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Yield what comes out; the last item carries the exit code.
+    """Start an exec instance and yield its output; the last item has the exit code.
 
     Raises:
-        WrongState: the container does not run any more.
-        TaskRefused: it could not be run, e.g. there is no such program.
+        WrongState: the container is no longer running.
+        TaskRefused: the command could not be run, for example because it does not exist.
     """
     unrun = b""
     body = {"Detach": False, "Tty": tty}
@@ -52,14 +49,14 @@ async def run_exec(
                 yield output
     code = await _exit_code(engine, exec_id, clock)
     if unrun and code in NOT_RUN_CODES:
-        raise TaskRefused(f"could not be run: {unrun.decode(errors='replace').strip()}")
+        raise TaskRefused(f"cannot run the command: {unrun.decode(errors='replace').strip()}")
     if unrun:
         yield ExecOutput(stdout=unrun)
     yield ExecOutput(exited=True, exit_code=code)
 
 
 def exec_body(argv: Sequence[str], *, stdin: bool, tty: bool) -> dict[str, Any]:
-    """Return what docker-py's exec_create is called with."""
+    """Return the keyword arguments for docker-py's `exec_create`."""
     return {"cmd": list(argv), "stdin": stdin, "tty": tty, "stdout": True, "stderr": True}
 
 
@@ -69,16 +66,16 @@ async def converse(
     *,
     tty: bool,
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Hand on input, and yield output until it ends or the connection is lost."""
+    """Forward input, and yield output until it ends or the connection is lost."""
     async with opened as stream, TaskGroup() as group:
         feeding = group.create_task(_feed(stream, stdin)) if stdin else None
         try:
             async for output in _outputs(stream, tty=tty):
                 yield output
-        except GeneratorExit:  # a group would turn it into a group of errors
+        except GeneratorExit:  # the task group would wrap it in an exception group
             pass
         except OSError as error:
-            log.info("exec_stream_lost", why=str(error))
+            log.info("exec_stream_lost", reason=str(error))
         if feeding:
             feeding.cancel()
 
@@ -103,17 +100,17 @@ async def _feed(stream: Stream, stdin: AsyncIterator[ExecInput]) -> None:
                 break
         writer.write_eof()
     except OSError:
-        return  # the program does not read any more
+        return  # the process has closed its input
 
 
 async def _exit_code(engine: Engine, exec_id: str, clock: Clock) -> int:
-    """Return the exit code, which an engine knows a moment after the output has ended."""
+    """Return the exit code, which the engine records shortly after the output ends."""
     for _ in range(END_POLLS):
         found = await engine.ask("inspect an exec", lambda client: client.exec_inspect(exec_id))
         if not found["Running"]:
             return int(found["ExitCode"])
         await clock.sleep(END_POLL_S)
-    raise EngineUnavailable("the output of a program ended, but the engine says it runs")
+    raise EngineUnavailable("the command's output ended, but the engine reports it as running")
 
 
 def _refused(status: int, words: str) -> SwarmPyError:
@@ -125,10 +122,12 @@ def _refused(status: int, words: str) -> SwarmPyError:
 async def attach(
     engine: Engine, inspected: dict[str, Any], stdin: AsyncIterator[ExecInput] | None
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Yield what comes out; the last item carries the exit code, or 0 when the container runs on.
+    """Attach to the main process and yield its output from the start.
+
+    The last item has the exit code, or 0 if the container is still running.
 
     Raises:
-        WrongState: the container does not run any more.
+        WrongState: the container is no longer running.
     """
     container_id: str = inspected["Id"]
     asked = f"stream=1&logs=1&stdout=1&stderr=1&stdin={int(stdin is not None)}"

@@ -41,8 +41,8 @@ START_SLACK_S = 2.0
 EVENT_DELAY_S = 5.0
 """How long after `FinishedAt` the engine may record an event of that run."""
 STOP_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
-SIGNALED = "it was stopped from outside the swarm, by an engine shutdown or `docker stop`"
-RESTARTED = "it stopped when the Docker Engine or the host restarted"
+SIGNALED = "stopped from outside the swarm, by an engine shutdown or `docker stop`"
+RESTARTED = "stopped when the Docker Engine or the host restarted"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,8 @@
-"""Gives each container GPUs of its own.
+"""Assigns distinct GPUs to containers.
 
-An engine gives the first N to whoever asks for N, so two that ask for one would share it. The
-scheduler has seen to it that there are enough; which ones a container has, its label says.
+The engine serves every request for N GPUs with the first N, so containers would share them. This
+module selects specific free GPUs instead and records them in a label. The scheduler ensures that
+the node has enough.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, ContainerPlan,
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 
 GPUS_LABEL = "swarmpy.gpus"
-"""The numbers of those that a container has: "0,2"."""
+"""The indexes of a container's GPUs, such as "0,2"."""
 BY_NAME = "cdi"
-"""The driver that knows devices by names alone: it refuses a number of them."""
+"""The driver that identifies devices only by name and rejects a count."""
 
 IDLE = {"created", "exited", "dead"}
 
 
 class Gpus:
-    """The GPUs of one engine's machine."""
+    """Allocates the GPUs of the engine's host."""
 
     def __init__(self, engine: Engine, node_id: str) -> None:
         self._engine = engine
@@ -39,7 +40,7 @@ class Gpus:
     async def chosen(
         self, task: Task, name: str, plan: ContainerPlan
     ) -> AsyncIterator[ContainerPlan]:
-        """Give the plan with GPUs that are free until the block ends: make the container in it."""
+        """Yield the plan with free GPUs assigned. Create the container within the block."""
         if not any(map(_is_for_gpus, plan.body["HostConfig"].get("DeviceRequests", ()))):
             yield plan
             return
@@ -52,7 +53,7 @@ class Gpus:
 
 
 def with_gpus(plan: ContainerPlan, not_these: Collection[str]) -> ContainerPlan:
-    """Return the plan with the first free GPUs in the place of how many it asks for."""
+    """Return the plan with each GPU count replaced by the first free GPU indexes."""
     free = (number for number in map(str, count()) if number not in not_these)
     requests = [
         {**one, "Count": 0, "DeviceIDs": list(islice(free, one["Count"]))}
@@ -67,11 +68,11 @@ def with_gpus(plan: ContainerPlan, not_these: Collection[str]) -> ContainerPlan:
 
 
 def taken(there: Iterable[Json], task: Task, name: str) -> set[str]:
-    """Return the GPUs that a new container of a task cannot have; `there` are the engine's.
+    """Return the GPUs that are unavailable to a new container, given the `existing` ones.
 
-    A task keeps its own from when its container is made, or its pod's sandbox, until nothing of it
-    runs: a container may be restarted in place. Init containers run before the others of their
-    pod, so these share.
+    A task holds its GPUs from the creation of its container or sandbox until none of its containers
+    runs, because a container may restart in place. Init containers run before the other containers
+    of their pod, so they share GPUs with them.
     """
     inits = {one.name for one in task.spec.init_containers}
     alive = {one["Labels"].get(TASK_LABEL) for one in there if _is_alive(one)}

@@ -1,8 +1,6 @@
-"""Brings images to the engine, and says which digest a tag meant there.
+"""Pulls images, tracks pull progress, and resolves tags to digests.
 
-A task does not contact a registry for an image that is present, unless its pull policy says so.
-
-How far the pull of an image is, from what an engine tells of its layers.
+A task does not contact a registry for an image that is present, unless its pull policy requires it.
 """
 
 from __future__ import annotations
@@ -33,15 +31,15 @@ MEGABYTE = 1_000_000
 
 
 class PullProgress:
-    """Written by the thread that pulls, read by anybody."""
+    """The progress of one pull. The pulling thread writes it, and any thread can read it."""
 
     def __init__(self) -> None:
         self._began = False
         self._layers: dict[str, tuple[int, int]] = {}
-        """Layer -> bytes that came, of how many."""
+        """(downloaded bytes, total bytes) by layer id."""
 
     def note(self, event: Mapping[str, Any]) -> None:
-        """Take in one event of `POST /images/create`."""
+        """Process one event of `POST /images/create`."""
         self._began = True
         layer, status = str(event.get("id", "")), event.get("status")
         detail = event.get("progressDetail") or {}
@@ -52,9 +50,9 @@ class PullProgress:
             self._layers[layer] = total, total
 
     def words(self) -> str:
-        """Return in one line how far it is. The total grows while the engine finds layers."""
+        """Return a one-line progress message. The total grows as the engine discovers layers."""
         if not self._began:
-            return "waits for other images to be pulled"
+            return "waiting for other image pulls to finish"
         layers = dict(self._layers).values()
         came, total = (sum(layer[i] for layer in layers) for i in (0, 1))
         if not total:
@@ -78,12 +76,12 @@ LOOKUP_TIMEOUT_S = 5
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """One that the engine has."""
+    """An image that is present on the engine."""
 
     reference: str
-    """What to make a container of."""
+    """The reference to create containers from."""
     digest: str
-    """"sha256:..." at its registry; empty for one that came from none."""
+    """The registry digest ("sha256:..."); empty for an image that came from no registry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,14 +91,14 @@ class _Pull:
 
 
 class Images:
-    """Pulls each image once, however many tasks ask for it meanwhile."""
+    """Pulls images, sharing one pull among all tasks that need the same image."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._pulls: dict[str, _Pull] = {}
-        """Image -> the pull under way. Only the event loop's thread uses it."""
+        """The pulls in progress, by image. Used only on the event loop's thread."""
         self._waiting: dict[str, _Pull] = {}
-        """Task -> the pull that it waits for."""
+        """The pull that each task is waiting for, by task id."""
 
     async def bring(
         self,
@@ -109,15 +107,16 @@ class Images:
         digests: Mapping[str, str],
         registries: Mapping[str, RegistryCredential],
     ) -> Image:
-        """Return the image of a container once the engine has it. Who is cancelled meanwhile
-        stops no pull. `digests` say what is to be run for a tag.
+        """Return a container's image, pulling it if necessary. `digests` pins tags to digests.
+
+        Cancelling the caller does not cancel the pull.
 
         Raises:
-            ImageMissing: the engine cannot get it, or is not to; says why in the engine's words.
-            EngineUnavailable: the engine does not answer.
+            ImageMissing: the pull failed, or the pull policy forbids it.
+            EngineUnavailable: the engine does not respond.
         """
         if spec.image == PAUSE_IMAGE:
-            await self._engine.change("make the image that pauses", make_pause_image)
+            await self._engine.change("create the pause image", make_pause_image)
         reference = pinned(spec.image, digests)
         if spec.pull_policy != PULL_POLICY_ALWAYS:
             found = await self._find(reference)
@@ -125,17 +124,17 @@ class Images:
                 return found
             if spec.pull_policy == PULL_POLICY_NEVER:
                 raise ImageMissing(
-                    f"no image {reference} here, and its pull policy is never",
-                    remedy=f"docker pull {reference} on this node, or change the policy",
+                    f"no image {reference} on this node, and its pull policy is never",
+                    remedy=f"run `docker pull {reference}` on this node, or change the policy",
                 )
         await self._pulled(task_id, reference, registries.get(registry_of(reference)))
         found = await self._find(reference)
         if found is None:
-            raise EngineUnavailable(f"image {reference} was pulled and is gone again")
+            raise EngineUnavailable(f"image {reference} was removed right after it was pulled")
         return found
 
     def progress(self, task_id: str) -> str:
-        """Return how far the pull is that a task waits for; "" when it waits for none."""
+        """Return the progress of the pull that a task is waiting for, or ""."""
         pull = self._waiting.get(task_id)
         return "" if pull is None else pull.progress.words()
 
@@ -169,8 +168,8 @@ class Images:
 
 
 class DockerImageResolver:
-    """Implements `seams.ImageResolver` with the engine's distribution endpoint, so that the
-    engine's proxy, certificate and insecure-registry settings apply.
+    """Implements `ImageResolver` with the engine's distribution endpoint, so that the engine's
+    proxy, certificate and insecure-registry settings apply.
 
     It has its own connection and threads: a slow registry does not delay container operations.
     """
@@ -207,18 +206,18 @@ class DockerImageResolver:
 
 
 def make_pause_image(client: APIClient) -> None:
-    """Make the sandbox's image unless it is here: somebody may have pruned it.
+    """Create the sandbox image if it is missing; it may have been pruned.
 
     Raises:
-        TaskRefused: there is no program for this kind of machine.
+        TaskRefused: there is no pause program for the host's architecture.
     """
     if client.images(PAUSE_IMAGE):
         return
     architecture = go_architecture(client.info()["Architecture"])
     if architecture not in MACHINES:
         raise TaskRefused(
-            f"pods need a machine of {' or '.join(MACHINES)}, and this is {architecture}",
-            remedy="run this task on another node: constrain node.platform.arch",
+            f"pods require an {' or '.join(MACHINES)} node, but this node is {architecture}",
+            remedy="add a placement constraint on node.platform.arch",
         )
     name, _, tag = PAUSE_IMAGE.partition(":")
     client.import_image_from_data(
@@ -242,7 +241,7 @@ def _pull(
     credential: RegistryCredential | None,
     note: Callable[[Mapping[str, Any]], None],
 ) -> Callable[[APIClient], None]:
-    """Return the call that pulls."""
+    """Return a function that pulls the image."""
 
     def pull(client: APIClient) -> None:
         repository, tag = parse_repository_tag(reference)
@@ -261,7 +260,7 @@ def _pull(
 
 
 def _login(credential: RegistryCredential) -> dict[str, str]:
-    """Return what the engine is given as X-Registry-Auth."""
+    """Return the credentials for the X-Registry-Auth header."""
     name = credential.registry
     return {
         "username": credential.username,
@@ -272,17 +271,18 @@ def _login(credential: RegistryCredential) -> dict[str, str]:
 
 def _missing(image: str, words: str, credential: RegistryCredential | None) -> ImageMissing:
     registry = registry_of(image)
-    remedy = f"check the name; or swarmpy registry login {registry}, where it asks for that; "
+    remedy = f"check the name, run `swarmpy registry login {registry}` if the image is private"
     if credential is not None:
-        remedy = f"check the name, and that {credential.username} may have it at {registry}; "
+        remedy = f"check the name and that {credential.username} has access to it at {registry}"
+    # The Kubernetes API derives ErrImagePull from the prefix "no image", also for older nodes.
     return ImageMissing(
-        f"no image {image} here, and it cannot be pulled: {words}",
-        remedy=f"{remedy}or docker pull {image} on this node",
+        f"no image {image} on this node, and the pull failed: {words}",
+        remedy=f"{remedy}, or run `docker pull {image}` on this node",
     )
 
 
 def _digest(reference: str, repo_digests: Any) -> str:
-    """Return the digest that an image has in the repository it is named after."""
+    """Return the image's digest in the repository that `reference` names."""
     if "@" in reference:
         return reference.partition("@")[2]
     wanted = _short(repository_of(reference))
@@ -294,5 +294,5 @@ def _digest(reference: str, repo_digests: Any) -> str:
 
 
 def _short(repository: str) -> str:
-    """Return a repository's name as engines shorten it."""
+    """Return a repository name in the engine's short form."""
     return repository.removeprefix(f"{DOCKER_HUB}/").removeprefix("library/")

@@ -1,6 +1,4 @@
-"""Reads the logs of a container, and follows them.
-
-Takes apart what containers print: the engine's frames, then lines with their times. Pure.
+"""Reads and follows container logs, parsing the engine's frames into timestamped lines.
 
 Source: https://docs.docker.com/reference/api/engine/version/v1.41/#operation/ContainerAttach
 """
@@ -43,7 +41,7 @@ class Frames:
 
 
 class Plain:
-    """Stands in for `Frames` where there is a terminal: no frames, and all of it is stdout."""
+    """Replaces `FrameParser` for a container with a TTY, whose output is unframed stdout."""
 
     def __init__(self) -> None:
         self._rest = b""
@@ -56,7 +54,7 @@ class Plain:
 
 
 class Lines:
-    """Joins payloads to lines: an engine cuts long ones, and puts a time before each piece."""
+    """Reassembles lines. The engine splits long lines and timestamps each piece."""
 
     def __init__(self) -> None:
         self._begun: dict[bool, LogLine] = {}
@@ -74,13 +72,13 @@ class Lines:
             self._begun[is_stderr] = line
 
     def rest(self) -> Iterator[LogLine]:
-        """Yield what was never ended by a newline."""
+        """Yield the remaining lines that have no final newline."""
         yield from self._begun.values()
         self._begun.clear()
 
 
 def milliseconds(written: str) -> int:
-    """Return ms since the epoch of "2026-11-24T04:15:03.123456789Z"; 0 when it is no time."""
+    """Parse "2026-11-24T04:15:03.123456789Z" to ms since the epoch; return 0 if it is invalid."""
     whole, _, fraction = written.removesuffix("Z").partition(".")
     try:
         seconds = int(datetime.fromisoformat(f"{whole}+00:00").timestamp())
@@ -92,7 +90,7 @@ def milliseconds(written: str) -> int:
 async def read_logs(
     url: str, container_id: str, options: LogOptions, *, tty: bool
 ) -> AsyncGenerator[LogLine, None]:
-    """Yield the lines that are wanted; with `follow`, new ones until the container has ended."""
+    """Yield the selected lines. With `follow`, continue until the container exits."""
     pieces = Plain() if tty else Frames()
     lines = Lines()
     async with open_stream(url, _target(container_id, options), _refused) as (reader, _):
@@ -108,7 +106,7 @@ async def _read(reader: asyncio.StreamReader) -> bytes:
     try:
         return await reader.read(CHUNK_BYTES)
     except OSError as error:
-        raise EngineUnavailable(f"the logs broke off: {error}") from error
+        raise EngineUnavailable(f"the log stream was interrupted: {error}") from error
 
 
 def _target(container_id: str, options: LogOptions) -> str:
@@ -127,5 +125,5 @@ def _target(container_id: str, options: LogOptions) -> str:
 
 def _refused(_: int, words: str) -> SwarmPyError:
     if "does not support reading" in words:
-        return TaskRefused("its log driver takes lines and gives none back")
+        return TaskRefused("its log driver does not support reading")
     return EngineUnavailable(f"could not read logs: {words}")

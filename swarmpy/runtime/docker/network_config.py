@@ -1,4 +1,4 @@
-"""Turns a swarm's network into what the Docker Engine is asked to create. Pure."""
+"""Translates swarm networks into Docker network and endpoint settings. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def network_name(network_id: str) -> str:
 
 
 def is_host(network: Network) -> bool:
-    """Say whether this network is the machine's own."""
+    """Return whether this is the host network."""
     return network.spec.driver == "host"
 
 
 def network_body(network: Network, bridge: Bridge | None = None) -> dict[str, Any]:
-    """Return the body of POST /networks/create; without a bridge the engine makes one itself."""
+    """Return the body of POST /networks/create. Without `bridge`, the engine creates one."""
     body: dict[str, Any] = {
         "Name": network_name(network.id),
         "CheckDuplicate": True,
@@ -53,14 +53,14 @@ def endpoint_of(
     address: NetworkAddress | None,
     stack_networks: Sequence[str],
 ) -> dict[str, Any]:
-    """Return a container's end of one network: its own addresses, and the names it answers to."""
+    """Return a container's endpoint settings for one network: its addresses and DNS aliases."""
     names = [service_name, short_name(service_name, stack_networks)]
     endpoint: dict[str, Any] = {}
     if address is not None:
         names += address.aliases
         own = address.address.partition("/")[0]
         endpoint["IPAMConfig"] = {"IPv4Address": own}
-        endpoint["MacAddress"] = mac_of(own)  # engines draw one at random from version 28 on
+        endpoint["MacAddress"] = mac_of(own)  # from version 28 on, the engine picks a random one
         if network.ipv6_subnet:
             ipv6 = twin_in(own, network.subnet, network.ipv6_subnet)
             endpoint["IPAMConfig"]["IPv6Address"] = ipv6
@@ -69,10 +69,10 @@ def endpoint_of(
 
 
 def short_name(service_name: str, stack_networks: Sequence[str]) -> str:
-    """Return "web" of the service "shop_web" whose stack has a network "shop_default".
+    """Return "web" for the service "shop_web" whose stack has a network "shop_default".
 
-    A stack's name is what the names of its service and its networks begin with, up to a "_"; a
-    service without a network of its stack keeps its whole name.
+    The stack name is the common prefix of the service and network names, up to a "_". A service
+    that uses no network of its stack keeps its full name.
     """
     if not stack_networks:
         return service_name

@@ -1,13 +1,13 @@
-"""Keeps one bridge network of the engine for each of the swarm's networks that tasks here use.
+"""Maintains one Docker bridge network for each swarm network that local tasks use.
 
-Several nodes may share one engine; they then share its networks. So a network is removed only
-when no container is attached to it, running or not.
+Nodes that share an engine also share its networks, so a network is removed only when no container,
+running or not, is attached to it.
 
 The exception is a network whose subnet is needed for a new one. Managers reuse a subnet when all
-its tasks have ended or their node is down, but the containers of those tasks can still be
-stopping, and exited ones are kept for their logs. The former are waited for, the latter ignored.
+its tasks have ended or their node is down, but the containers of those tasks can still be stopping,
+and exited ones are kept for their logs. The former are waited for, the latter ignored.
 
-Lets a container ask our name server on its networks' gateways, where that answers.
+Containers use the node's DNS server on each network gateway where it is listening.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from swarmpy.runtime.docker.network_config import (
 
 
 async def served_on(server: NameServer | None, networks: Mapping[str, Network]) -> dict[str, str]:
-    """Return the engine's name -> gateway of each network on which names are answered."""
+    """Return the gateways on which the DNS server listens, by the engine's network name."""
     served = {}
     for network in networks.values():
         if server is not None and network.subnet:
@@ -53,13 +53,13 @@ async def served_on(server: NameServer | None, networks: Mapping[str, Network]) 
 
 
 def with_names(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> ContainerPlan:
-    """Return a plan whose container asks the gateways in `served` what the engine does not know.
+    """Return the plan with the gateways in `served` as the container's DNS servers.
 
-    There the engine is told no name of a service: it would answer with those of the tasks that
-    run on it. Names that are the task's alone stay, so that they work when the daemon does not.
+    Service aliases are removed on those networks, because the engine's DNS would resolve them to
+    local tasks only. The task's own names are kept, so that they resolve while the daemon is down.
     """
     first: Json = plan.body.get("NetworkingConfig", {}).get("EndpointsConfig", {})
-    servers = [served[name] for name in (*first, *plan.further_networks) if name in served]
+    servers = [served[name] for name in (*first, *plan.extra_networks) if name in served]
     if not servers:
         return plan
     own = list(dict.fromkeys((task.name, task.hostname))) if task.name else []
@@ -71,7 +71,7 @@ def with_names(plan: ContainerPlan, task: Task, served: Mapping[str, str]) -> Co
             "HostConfig": {**plan.body["HostConfig"], "Dns": servers},
             "NetworkingConfig": {"EndpointsConfig": _renamed(first, served, own)},
         },
-        further_networks=_renamed(plan.further_networks, served, own),
+        extra_networks=_renamed(plan.extra_networks, served, own),
     )
 
 
@@ -112,9 +112,9 @@ class Networks:
         self._clock = clock
         self._names = names
         self._made: set[str] = set()
-        """Ids of the networks that are known to be there."""
+        """Ids of the networks that are known to exist."""
         self._brought: dict[str, tuple[Network, Bridge | None]] = {}
-        """Each that was ever brought, by its name at the engine."""
+        """Every network ever requested, by the engine's network name."""
 
         self._waiting: dict[str, str] = {}
         """Task id -> the subnet that it waits for, as a message."""
@@ -126,19 +126,19 @@ class Networks:
     async def bring(
         self, network: Network, bridge: Bridge | None = None, task_id: str = ""
     ) -> None:
-        """Return when the engine has the network, on a bridge that is there or on its own.
+        """Create the network unless it exists, on `bridge` or on a bridge that the engine creates.
 
         For a task that is being prepared, `task_id`, there is no time limit while this node's own
         containers hold the subnet: its agent is stopping them.
 
         Raises:
-            TaskRefused: the engine refuses it, e.g. another network has the subnet.
-            EngineUnavailable: the engine does not answer.
+            TaskRefused: the engine rejects it, for example because the subnet is in use.
+            EngineUnavailable: the engine does not respond.
         """
         if network.id in self._made or is_host(network):
             return
         self._brought[network_name(network.id)] = network, bridge
-        what = f"make network {network.spec.name}"
+        what = f"create network {network.spec.name}"
         held = " or ".join(_subnets_of(network))
         free = partial(_free_subnets, wanted=network, bridge=bridge, node_id=self._node_id)
         found: Counter[_Subnet] = Counter()
@@ -146,8 +146,8 @@ class Networks:
             contested = found.total() - (found[_Subnet.USED_BY_THIS_NODE] if task_id else 0)
             if found[_Subnet.NOT_OURS] >= ATTEMPTS or contested >= ATTEMPTS_WHILE_USED:
                 raise TaskRefused(
-                    f"could not {what}: another network of this engine holds {held}",
-                    remedy="docker network ls, and remove it, or give the network another subnet",
+                    f"could not {what}: another Docker network uses {held}",
+                    remedy="remove it (see `docker network ls`), or choose another subnet",
                 )
             await self._clock.sleep(PAUSE_S)
             outcome = await self._engine.ask(what, free)
@@ -159,7 +159,7 @@ class Networks:
         self._made.add(network.id)
 
     async def bring_all(self, task_id: str, needs: Dependencies) -> None:
-        """Bring all that a task refers to."""
+        """Create all networks of a task."""
         try:
             for network in needs.networks.values():
                 await self.bring(network, needs.bridges.get(network.id), task_id)
@@ -169,19 +169,17 @@ class Networks:
     async def named(
         self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
     ) -> ContainerPlan:
-        """Return a plan whose container asks our name server, where it answers. The networks must
-        have been brought.
-        """
+        """Return the plan with the node's DNS server configured. The networks must exist."""
         return with_names(plan, task, await served_on(self._names, networks))
 
     async def bring_back(self, names: Iterable[str]) -> bool:
-        """Make those anew that are gone, and tell whether any was.
+        """Recreate those of the networks that are missing, and return whether any was.
 
         A node that shares the engine may remove a network just before it is used.
         """
         self.forget()
         wanted = [self._brought[name] for name in names if name in self._brought]
-        what = "look for networks"
+        what = "inspect networks"
         gone = [
             (network, bridge)
             for network, bridge in wanted
@@ -192,12 +190,13 @@ class Networks:
         return bool(gone)
 
     def forget(self) -> None:
-        """Look for every network again when it is needed next."""
+        """Clear the cache of existing networks."""
         self._made.clear()
 
     async def leave(self, inspected: Iterable[Json | None]) -> None:
-        """Remove those networks of containers that are gone which are on a bridge of somebody
-        else's, who may now remove it; unless another container is attached.
+        """Remove the overlay networks of removed containers, unless another container is attached.
+
+        The overlay driver can then remove their bridges.
         """
         for name in {
             name for one in inspected if one for name in one["NetworkSettings"]["Networks"]
@@ -214,24 +213,24 @@ class Networks:
 
 
 def takes_all_networks(client: APIClient) -> bool:
-    """Say whether containers are created with all of theirs, as from engine 25 on.
+    """Return whether a container can be created with all its networks (engine 25 and later).
 
-    There they must be: the MAC address of a network that is connected later is forgotten.
+    Those engines require it: they discard the MAC address of a network that is connected later.
     """
     return version_gte(client.api_version, "1.44")
 
 
-def connect(client: APIClient, container_id: str, further_networks: dict[str, Json]) -> None:
-    """Connect a container to networks beyond its first; those it has already stay."""
+def connect(client: APIClient, container_id: str, extra_networks: dict[str, Json]) -> None:
+    """Connect a container to its additional networks, skipping existing connections."""
     if takes_all_networks(client):
         return
-    for name, endpoint in further_networks.items():
+    for name, endpoint in extra_networks.items():
         with contextlib.suppress(_AlreadyThere):
             _connect(client, container_id, name, endpoint)
 
 
 class _AlreadyThere(Exception):
-    """Two did the same at once; it is done."""
+    """The container is already connected to the network."""
 
 
 def _connect(client: APIClient, container_id: str, name: str, endpoint: Json) -> None:
@@ -250,9 +249,7 @@ def _connect(client: APIClient, container_id: str, name: str, endpoint: Json) ->
 
 
 def _make(client: APIClient, network: Network, bridge: Bridge | None) -> bool:
-    """Create the network unless it is there; False when something else holds its subnet, or its
-    bridge.
-    """
+    """Create the network unless it exists. Return False if its subnet or bridge is in use."""
     there = _inspect(client, network_name(network.id))
     if there is not None:
         return bridge is None or _bridge_of(there) == bridge.name
@@ -279,7 +276,7 @@ def _is_there(client: APIClient, network: Network) -> bool:
 
 
 def _bridge_of(inspected: Json) -> str:
-    """Return the bridge of others that a network is on; "" when the engine made it."""
+    """Return the name of a network's external bridge, or "" if the engine created the bridge."""
     return str((inspected.get("Options") or {}).get(BRIDGE_OPTION, ""))
 
 
@@ -301,7 +298,7 @@ def _create(client: APIClient, network: Network, bridge: Bridge | None) -> None:
         enable_ipv6=body.get("EnableIPv6", False),
         labels=body["Labels"],
     )
-    log.info("network_made", network=network.spec.name, name=body["Name"], subnet=network.subnet)
+    log.info("network_created", network=network.spec.name, name=body["Name"], subnet=network.subnet)
 
 
 def _subnets_of(network: Network) -> list[str]:
@@ -350,11 +347,11 @@ def _remove_unless_used(client: APIClient, network: Json) -> None:
 
 
 def _attached(client: APIClient, network: Json) -> list[Json]:
-    # By name: a container that was never started knows no network's id yet.
+    # Filter by name, because a container that was never started has no network id yet.
     found: list[Json] = client.containers(all=True, filters={"network": network["Name"]})
     return found
 
 
 def _remove(client: APIClient, network: Json) -> None:
-    with contextlib.suppress(APIError):  # somebody has just begun to use it
+    with contextlib.suppress(APIError):  # a container has just been attached
         client.remove_network(network["Id"])

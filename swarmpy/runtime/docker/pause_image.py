@@ -1,10 +1,10 @@
-"""The image of a pod's sandbox, made here: no registry is asked for it.
+"""Generates the image for pod sandboxes locally, so that no registry is needed.
 
-Its only file is a program that sleeps until it is told to end, so small that its bytes can be
-read: an ELF header, one program header, and these instructions.
+Its only file is a minimal program that sleeps until it is signaled: an ELF header, one program
+header, and these instructions.
 
-    rt_sigaction(SIGTERM, exit_now)    the first process of a container ignores a signal that it
-    rt_sigaction(SIGINT, exit_now)     has no handler for
+    rt_sigaction(SIGTERM, exit_now)    PID 1 of a container ignores signals that have
+    rt_sigaction(SIGINT, exit_now)     no handler
     again: pause(); goto again
     exit_now: exit(0)
 
@@ -19,13 +19,14 @@ import tarfile
 
 PROGRAM = "pause"
 VOLUMES = "volumes"
-"""Directory whose directories 0, 1, ... are where a pod's ephemeral volumes are mounted first: an
-empty volume takes over who may write to them, which is everybody."""
+"""A pod's ephemeral volumes are first mounted on the subdirectories 0, 1, ... of this directory. An
+empty volume inherits their permissions and so becomes world-writable.
+"""
 VOLUMES_MAX = 64
 _BASE = 0x400000
 _HEADERS_BYTES = 64 + 56
 _MACHINES = {"x86_64": 62, "aarch64": 183}
-"""e_machine; named as `uname -m` and engines do."""
+"""ELF e_machine values, by the architecture names of `uname -m` and the engine."""
 _SIGNALS = (15, 2)
 _SA_RESTORER = 0x04000000
 
@@ -41,8 +42,8 @@ def pause_program(machine: str) -> bytes:
         2,  # an executable
         _MACHINES[machine],
         1,
-        _BASE + _HEADERS_BYTES,  # where it begins
-        64,  # where the program header is
+        _BASE + _HEADERS_BYTES,  # entry point
+        64,  # offset of the program header
         0, 0, 64, 56, 1, 64, 0, 0,
     )  # fmt: skip
     # One segment, the whole file, readable and executable.
@@ -51,7 +52,7 @@ def pause_program(machine: str) -> bytes:
 
 
 def image_tar(machine: str) -> bytes:
-    """Return a root file system for the engine to import. Equal machines, equal bytes."""
+    """Return a root file system for the engine to import. The bytes are reproducible."""
     program = pause_program(machine)
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
@@ -66,7 +67,7 @@ def image_tar(machine: str) -> bytes:
 
 
 def _x86_64() -> tuple[bytes, bytes]:
-    """Return code and data. System calls: rax names it; rdi, rsi, rdx, r10 are its arguments."""
+    """Return code and data. The system call number is in rax, arguments in rdi, rsi, rdx, r10."""
     # mov eax, 13 (rt_sigaction); mov edi, SIGNAL; mov esi, ACTION; xor edx, edx (no old action);
     # mov r10d, 8 (bytes of a set of signals); syscall
     install = b"\xb8\x0d\x00\x00\x00\xbf%b\xbe%b\x31\xd2\x41\xba\x08\x00\x00\x00\x0f\x05"
@@ -84,14 +85,14 @@ def _x86_64() -> tuple[bytes, bytes]:
     end_at = _BASE + _HEADERS_BYTES + install_bytes + len(loop)
     action_at = struct.pack("<I", end_at + len(end))
     installs = b"".join(install % (struct.pack("<I", number), action_at) for number in _SIGNALS)
-    assert len(installs) == install_bytes, "what comes after it is counted from here"
+    assert len(installs) == install_bytes, "later offsets depend on this length"
     # struct sigaction: handler, flags, restorer (never returned to), mask
     action = struct.pack("<QQQQ", end_at, _SA_RESTORER, end_at, 0)
     return installs + loop + end, action
 
 
 def _aarch64() -> tuple[bytes, bytes]:
-    """Return code and data. System calls: x8 names it; x0 to x5 are its arguments."""
+    """Return code and data. The system call number is in x8, arguments in x0 to x5."""
     count = len(_SIGNALS) * 7
     end_at = _HEADERS_BYTES + 4 * (count + 7)
     action_at = end_at + 4 * 3
@@ -112,7 +113,7 @@ def _aarch64() -> tuple[bytes, bytes]:
         mov(3, 8)
         svc()
         words.append(0xD503201F)  # nop
-    mov(8, 73)  # ppoll(NULL, 0, NULL, NULL): this machine has no pause
+    mov(8, 73)  # ppoll(NULL, 0, NULL, NULL): AArch64 has no pause system call
     for register in (0, 1, 2, 3):
         mov(register, 0)
     svc()

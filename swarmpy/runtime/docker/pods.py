@@ -1,9 +1,7 @@
-"""Makes the containers of a pod on the engine: its volumes, its sandbox, then what lives in it.
+"""Plans and creates a pod on the Docker Engine: its volumes, its sandbox, then its containers.
 
-Turns a pod into what the Docker Engine is asked to create: a sandbox and what lives in it. Pure.
-
-Each is planned as the container of a plain task, then put into the sandbox's namespaces. Networks,
-published ports, the host's name and /etc/hosts are the sandbox's.
+Each container is planned like that of a plain task and then joined to the sandbox's namespaces. The
+sandbox owns the networks, published ports, hostname and /etc/hosts.
 """
 
 from __future__ import annotations
@@ -39,7 +37,7 @@ from swarmpy.runtime.task_files import KeptFile, keep_files
 
 CONTAINER_LABEL = "swarmpy.container"
 ORDER_LABEL = "swarmpy.order"
-"""The first of a pod's containers has "0"; init containers come after the others."""
+"""A container's position in its pod, from "0". Init containers come after the others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +47,16 @@ class VolumePlan:
     name: str
     labels: Mapping[str, str]
     options: Mapping[str, str]
-    """Of the engine's local driver; none is a directory on its disk."""
+    """Options for the engine's local driver. Without any, the volume is a directory on disk."""
 
 
 def plan_sandbox(
     task: Task, networks: Mapping[str, Network], node_id: str, address: str
 ) -> ContainerPlan:
-    """Return the container that holds a pod's namespaces, and its ephemeral volumes open: one in
-    memory would be gone between two containers that use it.
+    """Return the container that holds a pod's namespaces.
+
+    It also keeps the ephemeral volumes mounted; otherwise a tmpfs volume would lose its content
+    between two containers that use it.
     """
     mounts = [mount for spec in all_containers(task.spec) for mount in spec.mounts]
     held = {mount.source: mount for mount in mounts if mount.type == MOUNT_TYPE_EPHEMERAL}
@@ -103,7 +103,7 @@ def plan_member(
 
 
 def plan_volumes(task: Task, node_id: str) -> list[VolumePlan]:
-    """Return the ephemeral volumes of a pod, each once; if any mount says so, it is in memory."""
+    """Return a pod's ephemeral volumes. A volume is in memory if any of its mounts requests it."""
     plans: dict[str, VolumePlan] = {}
     labels = {NODE_LABEL: node_id, TASK_LABEL: task.id}
     for mount in (mount for spec in all_containers(task.spec) for mount in spec.mounts):
@@ -127,7 +127,7 @@ def volume_name(task: Task, source: str) -> str:
 
 
 def _share(sandbox: ContainerSpec, containers: Iterable[ContainerSpec]) -> None:
-    """Give the sandbox what belongs to the namespaces that all containers of the pod are in."""
+    """Copy the settings of the pod's shared namespaces to the sandbox."""
     for spec in containers:
         sandbox.dns.MergeFrom(spec.dns)
         for key in filter(_is_shared, spec.host.sysctls):
@@ -137,7 +137,7 @@ def _share(sandbox: ContainerSpec, containers: Iterable[ContainerSpec]) -> None:
 
 
 def _leave_shared(member: ContainerSpec) -> None:
-    """Take away what the sandbox was given: the engine refuses it in a namespace that is there."""
+    """Remove the sandbox's settings, which the engine rejects when joining a namespace."""
     member.ClearField("dns")
     member.host.ClearField("domain")
     for key in list(filter(_is_shared, member.host.sysctls)):
@@ -149,7 +149,7 @@ def _is_shared(sysctl: str) -> bool:
 
 
 def _alone(task: Task, spec: ContainerSpec) -> Task:
-    """Return the plain task of one container, whose ephemeral volumes are named ones."""
+    """Return a plain task for one container, with ephemeral volumes turned into named ones."""
     alone = Task()
     alone.CopyFrom(task)
     del alone.spec.containers[:]
@@ -163,11 +163,11 @@ def _alone(task: Task, spec: ContainerSpec) -> Task:
 
 
 Create = Callable[[Task, str, ContainerPlan, ContainerSpec | None, Dependencies], Awaitable[None]]
-"""Creates one container of a task, by its name and plan, of the image that its spec means."""
+"""Creates one container of a task from its name and plan, using the image of its spec."""
 
 
 def files_root(files: Path, task: Task, spec: ContainerSpec) -> Path:
-    """Return where what a container is shown of configs and secrets is kept."""
+    """Return the host directory for a container's configs and secrets."""
     return files / task.id / spec.name if is_pod(task.spec) else files / task.id
 
 
@@ -181,16 +181,16 @@ class Pods:
         self._files = files
         self._networks = networks
         self._making: set[str] = set()
-        """Tasks whose volumes may be there before any of their containers is."""
+        """Tasks being created, whose volumes can exist before their containers do."""
 
     async def make(self, task: Task, needs: Dependencies, create: Create) -> None:
-        """Make everything of a pod that is not there yet."""
-        await self._engine.change("make the image of pods", make_pause_image)
+        """Create the missing parts of a pod."""
+        await self._engine.change("create the pause image", make_pause_image)
         self._making.add(task.id)
         try:
             for volume in plan_volumes(task, self._node_id):
                 await self._engine.change(
-                    "make a volume",
+                    "create a volume",
                     lambda client, made=volume: client.create_volume(  # type: ignore[misc]
                         made.name, "local", dict(made.options), dict(made.labels)
                     ),
@@ -212,7 +212,7 @@ class Pods:
         await self._remove_volumes({"label": [f"{TASK_LABEL}={task_id}"]}, frozenset())
 
     async def remove_lost_volumes(self, task_ids: frozenset[str]) -> None:
-        """Remove those of tasks that are not among these and are not being made."""
+        """Remove the ephemeral volumes of all tasks except these and those being created."""
         await self._remove_volumes({"label": [TASK_LABEL]}, task_ids | self._making)
 
     async def _remove_volumes(self, filters: dict[str, list[str]], kept: frozenset[str]) -> None:
@@ -232,5 +232,5 @@ def _remove(client: APIClient, name: str) -> None:
     except NotFound:
         return
     except APIError as error:
-        if error.status_code != 409:  # still in use: it goes with a later sweep
+        if error.status_code != 409:  # still in use; a later sweep removes it
             raise

@@ -1,6 +1,6 @@
-"""Runs tasks as containers of a Docker Engine.
+"""Runs tasks as Docker containers.
 
-Labels say whose task a container is, so a node that restarts finds its containers as they are.
+Labels record each container's node and task, so a restarted daemon can adopt its containers.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ from swarmpy.runtime.go_names import go_architecture
 from swarmpy.runtime.host_counts import host_counts
 
 LOOK_AGAIN_S = 60.0
-"""Those who wait look by themselves this often, whatever the engine's events say."""
+"""The interval at which waiters inspect a container even without an event."""
 KILL_PATIENCE_S = 10.0
-GONE = Exit(128 + signal.SIGKILL, error="its container is gone")
+GONE = Exit(128 + signal.SIGKILL, error="the container no longer exists")
 
 
 class DockerRuntime:
-    """Implements `seams.Runtime`. Making one does not contact the engine."""
+    """Implements `Runtime`. It connects to the engine on first use."""
 
     def __init__(
         self,
@@ -58,9 +58,9 @@ class DockerRuntime:
         clock: Clock,
         names: NameServer | None = None,
     ) -> None:
-        """`address` is the node's own: ports are published there. Configs are kept below
-        `directory` where the machine has no tmpfs. `docker_host` is a URL as in DOCKER_HOST; None
-        asks the environment. `names` answers its containers.
+        """Ports are bound on `address`, the node's own. Configs are stored below `directory` if the
+        host has no tmpfs. `docker_host` is a URL as in DOCKER_HOST; None means that variable.
+        `dns_server` serves the containers.
         """
         self._node_id = node_id
         self._clock = clock
@@ -101,12 +101,12 @@ class DockerRuntime:
 
     async def disk(self) -> DiskSpace | None:
         if self._data_root is None:
-            info = await self._engine.ask("say where it keeps its data", lambda c: c.info())
+            info = await self._engine.ask("report its data directory", lambda c: c.info())
             self._data_root = str(info["DockerRootDir"])
         try:
             return await asyncio.to_thread(disk_space, self._data_root)
         except FileNotFoundError:
-            return None  # the engine is on another machine
+            return None  # the engine is on another host
 
     async def containers(self) -> list[Container]:
         task_ids = await self._containers.task_ids()
@@ -139,7 +139,7 @@ class DockerRuntime:
         found = await asyncio.gather(*(self._inspect(task_id, name) for name in names))
         return [container for container in found if container is not None]
 
-    # Life
+    # --- lifecycle
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
         await self._containers.make(task, needs)
@@ -211,7 +211,9 @@ class DockerRuntime:
                     return
             except TimeoutError:
                 continue
-        raise EngineUnavailable(f"task {task_id} did not end {KILL_PATIENCE_S:g} s after SIGKILL")
+        raise EngineUnavailable(
+            f"task {task_id} is still running {KILL_PATIENCE_S:g} s after SIGKILL"
+        )
 
     async def remove(self, task_id: str) -> None:
         await self._containers.remove(task_id)
@@ -232,17 +234,17 @@ class DockerRuntime:
         await remove_volume(self._engine, volume)
 
     async def remove_all(self) -> None:
-        """Remove every container of this node by force, its files, and unused networks."""
+        """Force-remove all containers of this node, their files, and unused networks."""
         for task_id in await self._containers.task_ids():
             await self.remove(task_id)
         await self._containers.remove_rest()
 
     async def close(self) -> None:
-        """End the threads and the event stream; leave every container as it is."""
+        """Close the threads and the event stream. Containers keep running."""
         await self._events.close()
         self._engine.close()
 
-    # Looking inside
+    # --- logs, usage and exec
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
         inspected = await self._containers.inspect_here(task_id, options.container)
@@ -277,7 +279,7 @@ class DockerRuntime:
     ) -> AsyncGenerator[ExecOutput, None]:
         inspected = await self._containers.inspect(task_id, container)
         if inspected is None or not inspected["State"]["Running"]:
-            raise WrongState(f"task {task_id} does not run")
+            raise WrongState(f"task {task_id} is not running")
         if not argv:
             async with aclosing(attach(self._engine, inspected, stdin)) as outputs:
                 async for output in outputs:
@@ -295,7 +297,7 @@ class DockerRuntime:
 
 
 def _kill(container_id: str, name: str) -> Any:
-    """Return the call that sends a signal, to a container that may have ended meanwhile."""
+    """Return a function that signals a container, which may have exited meanwhile."""
 
     def kill(client: Any) -> None:
         try:
@@ -310,7 +312,7 @@ def _kill(container_id: str, name: str) -> Any:
 
 
 async def _set_within(event: asyncio.Event, seconds: float) -> None:
-    """Return when the event is set, or after so many seconds."""
+    """Wait until the event is set or the timeout expires."""
     try:
         async with asyncio.timeout(seconds):
             await event.wait()

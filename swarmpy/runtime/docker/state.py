@@ -1,7 +1,4 @@
-"""Reads what the Docker Engine says of a container. Pure.
-
-Reads what a container uses now, from one sample of the engine's statistics.
-"""
+"""Parses the Docker Engine's container inspections, and reads resource usage from its stats."""
 
 from __future__ import annotations
 
@@ -25,17 +22,17 @@ NANOSECONDS = 1_000_000_000
 
 
 async def read_usage(url: str, container_id: str) -> Usage:
-    """Return one sample. It takes up to a second.
+    """Return one usage sample, which takes up to a second.
 
     Raises:
-        EngineUnavailable: none came.
+        EngineUnavailable: the engine sent no sample.
     """
     async with open_stream(url, f"/containers/{container_id}/stats?stream=1", _refused) as stream:
         try:
             async with asyncio.timeout(SAMPLE_TIMEOUT_S):
                 line = await stream[0].readline()
         except (OSError, ValueError, TimeoutError) as error:
-            raise EngineUnavailable(f"no statistics came: {error}") from error
+            raise EngineUnavailable(f"could not read statistics: {error}") from error
     return usage_of(json.loads(line)) if line else Usage(0.0, 0, 0)
 
 
@@ -60,13 +57,13 @@ def _refused(_: int, words: str) -> EngineUnavailable:
 
 
 NEVER = "0001-01-01"
-"""How Go writes a time that was not set."""
+"""The date of Go's zero time."""
 SAID_MAX = 200
-"""Characters of a check's output that are told."""
+"""The maximum number of characters of health check output in a status message."""
 
 
 def container_of(inspected: dict[str, Any]) -> Container:
-    """Return one container from the answer of GET /containers/ID/json."""
+    """Parse the response of GET /containers/ID/json."""
     state, config = inspected["State"], inspected["Config"]
     running = bool(state["Running"])
     healthy, unhealthy = _health(state, config)
@@ -77,7 +74,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         exit=None if running else _exit(state),
         healthy=healthy,
         unhealthy=unhealthy,
-        check_said=_check_said(state) if unhealthy else "",
+        health_output=_check_said(state) if unhealthy else "",
         ports=_ports(inspected) if running else (),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
         run_id=str(state["StartedAt"]) if was_started(inspected) else "",
@@ -89,13 +86,13 @@ def container_of(inspected: dict[str, Any]) -> Container:
 
 
 def _address(inspected: dict[str, Any]) -> str:
-    """Return the container's own address; "" where it has none, or its machine's."""
+    """Return the container's IP address; "" if it has none or uses the host network."""
     networks = inspected["NetworkSettings"].get("Networks") or {}
     return next((one["IPAddress"] for one in networks.values() if one.get("IPAddress")), "")
 
 
 def was_started(inspected: dict[str, Any]) -> bool:
-    """Say whether it runs or has run: such a container is never started again."""
+    """Return whether the container is running or has run."""
     return not str(inspected["State"]["StartedAt"]).startswith(NEVER)
 
 
@@ -114,10 +111,9 @@ def _image_digests(labels: dict[str, str]) -> tuple[tuple[str, str], ...]:
 
 
 def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None, bool]:
-    """Return (healthy, unhealthy) as `Container` has them.
+    """Return the `Container` fields (healthy, unhealthy).
 
-    An engine calls every container unhealthy that was stopped; only those are whose checks failed
-    as often as allowed.
+    The engine reports every stopped container as unhealthy, so the failing streak is checked too.
     """
     check = config.get("Healthcheck") or {}
     if (check.get("Test") or ["NONE"])[0] == "NONE":
@@ -129,14 +125,14 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
 
 
 def _check_said(state: dict[str, Any]) -> str:
-    """Return the last line of what the last check printed."""
+    """Return the last line of the latest health check's output."""
     checks = (state.get("Health") or {}).get("Log") or [{}]
     lines = str(checks[-1].get("Output", "")).split("\n")
     return next((line.strip() for line in reversed(lines) if line.strip()), "")[:SAID_MAX]
 
 
 def _ports(inspected: dict[str, Any]) -> tuple[PortBinding, ...]:
-    """Return where the task's own ports answer; the image may expose more, which do not."""
+    """Return the bindings of the task's ports, ignoring other ports that the image exposes."""
     wanted = [key for key in inspected["Config"]["Labels"].get(PORTS_LABEL, "").split(",") if key]
     on_host = inspected["HostConfig"]["NetworkMode"] == "host"
     bound = inspected["NetworkSettings"].get("Ports") or {}

@@ -1,4 +1,4 @@
-"""The volumes of one node on its engine: made with their container, removed only when asked to."""
+"""Manages a node's Docker volumes, which are created with a container and removed on request."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ STOPPED = ("created", "exited", "dead")
 
 
 def with_volumes(body: Json, volumes: Mapping[str, Volume], node_id: str) -> Json:
-    """Return the body of POST /containers/create with its mounts led to the swarm's volumes.
+    """Return a container create request whose mounts refer to the swarm's volumes.
 
-    The engine makes those that it has not, with the driver, the options and the labels given here.
+    The engine creates missing volumes with the driver, options and labels set here.
     """
     mounts = [
         _led(mount, volumes[mount["Source"]], node_id)
@@ -67,27 +67,30 @@ async def volume_ids(engine: Engine, node_id: str) -> frozenset[str]:
 
 
 async def ended_with(engine: Engine, volume: Volume, node_id: str) -> list[str]:
-    """Return the ids of this node's tasks whose containers hold a volume and do not run.
+    """Return the ids of this node's tasks whose stopped containers use a volume.
 
     Raises:
-        WrongState: a container runs with it.
+        WrongState: a running container uses it.
     """
     filters = {"volume": volume_name(volume)}
     found: list[Any] = await engine.ask(
-        "see who uses a volume", lambda client: client.containers(all=True, filters=filters)
+        "list the containers that use a volume",
+        lambda client: client.containers(all=True, filters=filters),
     )
     running = [one["Names"][0].lstrip("/") for one in found if one["State"] not in STOPPED]
     if running:
         raise WrongState(
             f"volume {volume.spec.name} is used by container {running[0]}",
-            remedy="it is removed when that has ended",
+            remedy="it is removed when that container has stopped",
         )
     mine = [one["Labels"] for one in found if one["Labels"].get(NODE_LABEL) == node_id]
     return [labels[TASK_LABEL] for labels in mine if TASK_LABEL in labels]
 
 
 async def remove_volume(engine: Engine, volume: Volume) -> None:
-    """Remove a volume unless it is gone; one without a node's label was made by hand, and stays."""
+    """Remove a volume if it exists. One without the swarm's label was created manually
+    and is kept.
+    """
     name = volume_name(volume)
 
     def remove(client: APIClient) -> None:

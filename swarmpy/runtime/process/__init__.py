@@ -1,0 +1,1 @@
+"""The runtime that runs tasks as host processes, without images or isolation."""

@@ -13,8 +13,9 @@ CPU_PERIOD_US = 100_000
 
 
 def make(task_id: str, limits: Resources) -> list[Path]:
-    """Make the groups that hold `limits` and return them; [] when there is nothing to hold, or
-    when this machine or user may not make groups.
+    """Create the cgroups that enforce `limits` and return them.
+
+    Returns [] if there are no limits, or if this user cannot create cgroups on this host.
     """
     wanted = _settings(limits, unified=_is_unified())
     groups: list[Path] = []
@@ -32,21 +33,21 @@ def make(task_id: str, limits: Resources) -> list[Path]:
 
 
 def find(task_id: str) -> list[Path]:
-    """Return the groups of a task that are there."""
+    """Return the existing cgroups of a task."""
     own = [ROOT / PARENT / task_id]
     own += [ROOT / controller / PARENT / task_id for controller in ("memory", "pids", "cpu")]
     return [group for group in own if group.is_dir()]
 
 
 def remove(groups: list[Path]) -> None:
-    """Remove groups whose processes have ended; others stay."""
+    """Remove those of the cgroups that have no processes."""
     for group in groups:
         with contextlib.suppress(OSError):
             group.rmdir()
 
 
 def ran_out_of_memory(groups: list[Path]) -> bool:
-    """Tell whether the kernel killed a process of these groups for want of memory."""
+    """Return whether the kernel OOM-killed a process in these cgroups."""
     for group in groups:
         for name in ("memory.events", "memory.oom_control"):
             with contextlib.suppress(OSError):

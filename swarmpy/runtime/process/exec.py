@@ -1,4 +1,4 @@
-"""Runs one more program in the surroundings of a process task."""
+"""Runs exec commands and health checks in the environment of a process task."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ OUTPUTS_WAITING = 64
 async def run(
     launch: Launch, argv: Sequence[str], stdin: AsyncIterator[ExecInput] | None
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Yield what comes out; the last item carries the exit code.
+    """Run a command and yield its output; the last item has the exit code.
 
     Raises:
-        TaskRefused: it could not be run, e.g. there is no such program.
+        TaskRefused: the command could not be run, for example because it does not exist.
     """
     try:
         process = await _start(launch, argv, DEVNULL if stdin is None else PIPE)
     except OSError as error:
-        raise TaskRefused(f"could not be run: {argv[0]}: {error.strerror}") from error
+        raise TaskRefused(f"cannot run the command: {argv[0]}: {error.strerror}") from error
     outputs: asyncio.Queue[ExecOutput | None] = asyncio.Queue(OUTPUTS_WAITING)
     was_left = False
     try:
@@ -38,7 +38,7 @@ async def run(
             try:
                 while (output := await outputs.get()) is not None:
                     yield output
-            except GeneratorExit:  # a group would turn it into a group of errors
+            except GeneratorExit:  # the task group would wrap it in an exception group
                 was_left = True
                 pumping.cancel()
             if feeding:
@@ -52,7 +52,7 @@ async def run(
 
 
 async def passes(launch: Launch, schedule: Schedule) -> bool:
-    """Tell whether a health check ends with exit code 0 in time."""
+    """Run a health check, and return whether it exits with code 0 before its timeout."""
     try:
         process = await _start(launch, schedule.argv, DEVNULL, DEVNULL)
     except OSError:

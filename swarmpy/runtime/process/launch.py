@@ -23,15 +23,14 @@ from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.task_directory import Launch, TaskDirectory
 
 INHERITED = ("PATH", "LANG", "LC_ALL", "TZ", "HOME", "VIRTUAL_ENV")
-"""What a process gets of the node's own environment."""
+"""The variables that a task inherits from the daemon's environment."""
 
 
 def chosen_ports(task: Task, address: str) -> list[PortBinding]:
-    """Return where each target port of the task is to answer: at a port of `address` that is free
-    now, or at the one that it has on its host.
+    """Choose a free port on `address` for each target port. Host-mode ports keep their number.
 
     Raises:
-        TaskRefused: the host's is taken, or not for us; or this kernel has no SCTP.
+        TaskRefused: a host-mode port cannot be bound, or the kernel does not support SCTP.
     """
     held: list[socket.socket] = []
     bindings = []
@@ -39,15 +38,15 @@ def chosen_ports(task: Task, address: str) -> list[PortBinding]:
     try:
         for port in task.ports:
             probe = _socket(family, port)
-            held.append(probe)  # held until all are found, so that no two are the same
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # who asked may linger
+            held.append(probe)  # kept open until all are chosen, so that they are distinct
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore TIME_WAIT
             number = port.published if port.mode == PUBLISH_MODE_HOST else 0
             try:
                 probe.bind((address, number))
             except OSError as error:
                 raise TaskRefused(
-                    f"port {number} of {address}: {error.strerror}",
-                    remedy="publish another one, or end what has it",
+                    f"cannot bind port {number} on {address}: {error.strerror}",
+                    remedy="publish another port, or stop the process that uses this one",
                 ) from error
             bindings.append(
                 PortBinding(
@@ -61,7 +60,7 @@ def chosen_ports(task: Task, address: str) -> list[PortBinding]:
 
 
 def _socket(family: socket.AddressFamily, port: PortConfig) -> socket.socket:
-    """Return one of the port's protocol."""
+    """Return a socket for the port's protocol."""
     if port.protocol == PROTOCOL_UDP:
         return socket.socket(family, socket.SOCK_DGRAM)
     if port.protocol != PROTOCOL_SCTP:
@@ -70,23 +69,25 @@ def _socket(family: socket.AddressFamily, port: PortConfig) -> socket.socket:
         return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_SCTP)
     except OSError as error:
         raise TaskRefused(
-            f"port {port.target}/sctp: this kernel has no SCTP", remedy="modprobe sctp"
+            f"port {port.target}/sctp: the kernel does not support SCTP",
+            remedy="run `modprobe sctp`",
         ) from error
 
 
 def launch_of(
     task: Task, directory: TaskDirectory, ports: Sequence[PortBinding], address: str, files: Path
 ) -> Launch:
-    """Return what the supervisor shall start.
+    """Return the launch parameters for the task's supervisor.
 
     Raises:
-        TaskRefused: no command, no such program, user or directory.
+        TaskRefused: the task has no command, or its program, user or directory does not exist.
     """
     spec = task.spec.containers[0]
     argv = [*spec.command, *spec.args]
     if not argv:
         raise TaskRefused(
-            "a process needs a command", remedy="give entrypoint or command: the image is not used"
+            "the process runtime needs a command",
+            remedy="set entrypoint or command; the image is not used",
         )
     environment = {
         **{name: os.environ[name] for name in INHERITED if name in os.environ},
@@ -102,7 +103,8 @@ def launch_of(
     program = shutil.which(argv[0], path=environment.get("PATH"))
     if program is None:
         raise TaskRefused(
-            f"no program {argv[0]!r} on this machine", remedy="install it, or give its full path"
+            f"program {argv[0]!r} not found on this node",
+            remedy="install it, or give its full path",
         )
     uid, gid = _user(spec.user)
     limits = limits_of(task.spec, spec)
@@ -130,12 +132,12 @@ def _working_directory(wanted: str, directory: TaskDirectory) -> str:
     if not wanted:
         return str(directory.work)
     if not Path(wanted).is_dir():
-        raise TaskRefused(f"working directory {wanted!r} is not on this machine")
+        raise TaskRefused(f"working directory {wanted!r} does not exist on this node")
     return wanted
 
 
 def _user(text: str) -> tuple[int | None, int | None]:
-    """Return (uid, gid) of "name", "uid" or "uid:gid"; (None, None) for the node's own."""
+    """Parse "name", "uid" or "uid:gid" to (uid, gid). (None, None) means the daemon's user."""
     if not text:
         return None, None
     name, _, group = text.partition(":")
@@ -144,7 +146,7 @@ def _user(text: str) -> tuple[int | None, int | None]:
         uid, gid = entry.pw_uid, entry.pw_gid
     except KeyError:
         if not name.isdecimal():
-            raise TaskRefused(f"no user {name!r} on this machine") from None
+            raise TaskRefused(f"user {name!r} does not exist on this node") from None
         uid = gid = int(name)
     if group and not group.isdecimal():
         raise TaskRefused(f"user {text!r}: expected NAME, UID or UID:GID")

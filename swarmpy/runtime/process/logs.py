@@ -1,4 +1,4 @@
-"""Reads the log files of process tasks, from any line, and follows them."""
+"""Reads and follows the log files of process tasks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ async def read_log(
     clock: Clock,
     ended: Callable[[], bool],
 ) -> AsyncIterator[LogLine]:
-    """Yield the lines that are wanted; with `follow`, new ones until the task has ended."""
+    """Yield the selected lines. With `follow`, continue until the task has ended."""
     older, newer = directory.log_files
     cursor = _Cursor(newer)
     lines = [*_parse(_bytes(older)), *_parse(cursor.read())]
@@ -39,7 +39,7 @@ async def read_log(
 
 
 class _Cursor:
-    """Reads whole lines of a file that grows, and begins again when it was moved away."""
+    """Reads complete lines from a growing file, and starts over after a rotation."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,13 +1,8 @@
-"""Runs tasks as plain processes of the node: no engine, no image, no isolation.
+"""Runs tasks as host processes, without an engine, images or isolation.
 
-For development, and for machines that have nothing else. Each task has a supervisor of its own
-(task_supervisor.py), so a node that restarts finds its tasks as they are.
-
-Takes a pod apart into plain tasks of one process each: processes share their machine anyway.
-
-The volumes of a node without an engine: directories that outlive the tasks that see them.
-
-What a node without an engine says of itself: its machine is all it has.
+It is meant for development and for hosts without a container engine. Each process has its own
+supervisor (task_supervisor.py), so a restarted daemon can adopt its tasks. A pod runs as one
+process per container, and volumes are directories that outlive their tasks.
 """
 
 from __future__ import annotations
@@ -61,7 +56,7 @@ from swarmpy.runtime.volume_name import volume_id, volume_name
 
 
 def describe_host(disk_bytes: int) -> NodeDescription:
-    """Return the machine's name, platform and capacity, with the size of the disk for tasks."""
+    """Return the host's name, platform and capacity. `disk_bytes` is the size of the task disk."""
     return NodeDescription(
         hostname=socket.gethostname(),
         platform=Platform(os="linux", architecture=go_architecture(platform.machine())),
@@ -77,7 +72,7 @@ def describe_host(disk_bytes: int) -> NodeDescription:
 
 
 def keep_volumes(task: Task, needs: Dependencies, root: Path) -> list[KeptFile]:
-    """Make every named volume of a task below `root`; return where its task wants to see each."""
+    """Create a directory below `root` for each named volume of a task, and return the mounts."""
     kept = []
     for mount in task.spec.containers[0].mounts:
         if mount.type != MOUNT_TYPE_VOLUME or not mount.source:
@@ -103,9 +98,7 @@ def remove_volume(volume: Volume, root: Path) -> None:
 
 
 def alone_of(task: Task) -> Iterator[tuple[str, Task]]:
-    """Yield, for each container, what comes after the task's id in its directory's name, and the
-    task of that container alone.
-    """
+    """Yield (directory name suffix, single-container task) for each container of a task."""
     if not is_pod(task.spec):
         yield "", task
         return
@@ -119,7 +112,7 @@ def alone_of(task: Task) -> Iterator[tuple[str, Task]]:
 
 
 def ephemeral_volumes(task: Task, root: Path) -> list[KeptFile]:
-    """Make the ephemeral volumes that a container mounts, below `root`; return where they are."""
+    """Create a directory below `root` for each ephemeral volume, and return the mounts."""
     kept = []
     for mount in task.spec.containers[0].mounts:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
@@ -136,10 +129,10 @@ POLL_S = 0.01
 
 
 class ProcessRuntime:
-    """Implements `seams.Runtime`. Tasks live below `directory`, one directory each."""
+    """Implements `Runtime`. Each task has a subdirectory of `directory`."""
 
     def __init__(self, node_id: str, address: str, directory: Path, clock: Clock) -> None:
-        """`address` is the node's own: tasks are asked to listen there."""
+        """`address` is the node's own, which tasks are expected to listen on."""
         self._node_id = node_id
         self._address = address
         self._root = directory / "tasks"
@@ -152,7 +145,7 @@ class ProcessRuntime:
         return describe_host((await self.disk()).total_bytes)
 
     async def check(self) -> None:
-        """Return: the engine is this process."""
+        """Always succeed, because there is no separate engine."""
 
     async def disk(self) -> DiskSpace:
         self._root.mkdir(parents=True, exist_ok=True)
@@ -169,7 +162,7 @@ class ProcessRuntime:
         found = directories_of(self._root, task_id)
         return {one.container: self._container(one) for one in found if one.container}
 
-    # Life
+    # --- lifecycle
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
         if task.pod_security:
@@ -184,7 +177,7 @@ class ProcessRuntime:
 
     def _prepare(self, task: Task, directory: TaskDirectory, needs: Dependencies) -> None:
         if not directory.exists():
-            directory.remove()  # what a boot has left of it
+            directory.remove()  # leftovers from before a reboot
         elif directory.started() or directory.ended():
             return
         directory.create(task, self._private(directory))
@@ -235,12 +228,12 @@ class ProcessRuntime:
         return self._container(directory)
 
     async def _launch(self, directory: TaskDirectory) -> None:
-        """Start the supervisor and wait until it has started the task, or could not."""
+        """Start the supervisor, and wait until it has started the process or failed to."""
         argv = [sys.executable, "-I", "-S", str(SUPERVISOR), str(directory.path)]
         null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDWR, 0)
         quiet = [null, *((os.POSIX_SPAWN_DUP2, 0, number) for number in (1, 2))]
         pid = os.posix_spawn(sys.executable, argv, {}, file_actions=quiet)  # noqa: ASYNC221  never waits
-        await asyncio.to_thread(os.waitpid, pid, 0)  # it goes into the background at once
+        await asyncio.to_thread(os.waitpid, pid, 0)  # it daemonizes immediately
         give_up_at = self._clock.monotonic() + START_TIMEOUT_S
         while not directory.started() and not directory.ended():
             if self._clock.monotonic() > give_up_at:
@@ -259,7 +252,7 @@ class ProcessRuntime:
                 await self._clock.sleep(POLL_S)
             else:
                 await process_end(started.supervisor)
-        return Exit(SIGKILL_CODE, error="its process is gone")
+        return Exit(SIGKILL_CODE, error="the process no longer exists")
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
         named = [self._seek(task_id, container)] if container else []
@@ -273,7 +266,7 @@ class ProcessRuntime:
         await self._end(directory, (signal_of(wanted), grace_s), (signal.SIGKILL, KILL_PATIENCE_S))
 
     async def _end(self, directory: TaskDirectory, *signals: tuple[signal.Signals, float]) -> None:
-        """Send one signal after the other, each with so much patience, until it has ended."""
+        """Send each (signal, timeout) in turn until the process exits."""
         for number, patience_s in signals:
             started = directory.started()
             if started is not None:
@@ -309,15 +302,15 @@ class ProcessRuntime:
         remove_volume(volume, self._volumes)
 
     async def remove_all(self) -> None:
-        """End and forget every task of this node."""
+        """Kill and remove every task of this node."""
         for directory in list(task_directories(self._root)):
             await self.remove(directory.task_id)
         task_files.forget_files(self._memory)
 
     async def close(self) -> None:
-        """Leave every task as it is."""
+        """Do nothing; tasks keep running."""
 
-    # Looking inside
+    # --- health, logs, usage and exec
 
     async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
         directory = self._seek(task_id, container)
@@ -364,32 +357,35 @@ class ProcessRuntime:
         tty: bool,
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
-        """Run argv beside the task, in its directory and environment. `tty` changes nothing: a
-        process has no terminal of its own here.
+        """Run `argv` in the task's working directory and environment.
+
+        `tty` is ignored, because this runtime allocates no terminals.
         """
         del tty
         if not argv:
-            raise TaskRefused("a plain process has no input; see its logs")
+            raise TaskRefused(
+                "the process runtime does not support attach; read the task's logs instead"
+            )
         directory = self._seek(task_id, container)
         if directory is None or not self._container(directory).running:
-            raise WrongState(f"task {task_id} does not run")
+            raise WrongState(f"task {task_id} is not running")
         launch = directory.launch()
         async with contextlib.aclosing(process_exec.run(launch, argv, stdin)) as outputs:
             async for output in outputs:
                 yield output
 
-    # Of one task
+    # --- paths and lookups
 
     def _trees(self, directory: TaskDirectory) -> tuple[Path, Path]:
-        """Return where a task's files are shown, and where they are kept."""
+        """Return the directory in which a task sees its files, and the one that stores them."""
         return directory.path / "files", self._memory / directory.path.name
 
     def _private(self, directory: TaskDirectory) -> Path:
-        """Return where what tells a task's environment is kept."""
+        """Return the in-memory directory for the files that contain a task's environment."""
         return self._memory / f"{directory.path.name}.private"
 
     def _ephemeral(self, task_id: str) -> Path:
-        """Return where the ephemeral volumes of a task are."""
+        """Return the directory of a task's ephemeral volumes."""
         return self._root / f"{task_id}.volumes"
 
     def _seek(self, task_id: str, container: str) -> TaskDirectory | None:

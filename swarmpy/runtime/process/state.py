@@ -1,7 +1,4 @@
-"""Tells how a process task is, from its directory and the machine's processes.
-
-Looks at the machine's processes through /proc (proc(5)).
-"""
+"""Determines the state and usage of a process task from its directory and /proc (proc(5))."""
 
 from __future__ import annotations
 
@@ -25,13 +22,13 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 def is_alive(pid: int) -> bool:
-    """Tell whether a process runs; a zombie does not."""
+    """Return whether a process exists and is not a zombie."""
     fields = _stat(pid)
     return bool(fields) and fields[0] not in {"Z", "X"}
 
 
 def session_usage(session: int) -> Usage:
-    """Return what all processes of a session use together."""
+    """Return the total resource usage of the processes in a session."""
     members = [fields for fields in _all() if int(fields[3]) == session]
     return Usage(
         cpu_seconds=sum(int(one[11]) + int(one[12]) for one in members) / _TICKS_PER_S,
@@ -41,7 +38,7 @@ def session_usage(session: int) -> Usage:
 
 
 def is_supervisor_of(pid: int, directory: Path) -> bool:
-    """Tell whether `pid` is the supervisor of this very task: process ids are used again."""
+    """Return whether `pid` is this task's supervisor. Process ids can be reused."""
     try:
         argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
     except OSError:
@@ -65,11 +62,11 @@ def _stat(pid: int) -> list[str]:
 
 
 SIGKILL_CODE = 128 + signal.SIGKILL
-SHUT_DOWN = "it was stopped from outside the swarm, as in a host shutdown"
+SHUT_DOWN = "stopped from outside the swarm, as in a host shutdown"
 
 
 def container_of(directory: TaskDirectory, health: Health) -> Container:
-    """Return what a directory and the process table say of one process."""
+    """Return a task's state from its directory and the process table."""
     ended = exit_of(directory)
     started = directory.started()
     running = started is not None and ended is None
@@ -91,11 +88,11 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
 
 
 def exit_of(directory: TaskDirectory) -> Exit | None:
-    """Return how a task ended. One whose supervisor was killed is ended here."""
+    """Return how a task exited, or None. If its supervisor was killed, kill the task too."""
     found = directory.ended()
     started = directory.started()
     if not found and started and not is_supervisor_of(started.supervisor, directory.path):
-        found = directory.ended()  # it may have written its last word meanwhile
+        found = directory.ended()  # it may have written exit.json meanwhile
         if not found:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(started.pid, signal.SIGKILL)
@@ -120,7 +117,7 @@ def signal_of(name: str) -> signal.Signals:
 
 
 async def process_end(pid: int) -> None:
-    """Return once a process, which need not be a child of ours, has ended."""
+    """Wait until a process, which need not be a child, has exited."""
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:

@@ -1,5 +1,6 @@
-"""One process task on disk: what to launch, what runs, how it ended. A pod has one for each of its
-containers, as if that was a task.
+"""The on-disk state of a process task: its launch parameters, pids and exit status.
+
+A pod has one directory per container.
 """
 
 from __future__ import annotations
@@ -15,14 +16,14 @@ from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import PortBinding
 
 PRIVATE = ("task.pb", "launch.json")
-"""Files with the task's environment in them."""
+"""The files that contain the task's environment."""
 APART = "@"
-"""Between the task and the container in the names of a pod's directories."""
+"""Separates the task id from the container name in the directory names of a pod."""
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """What the task's supervisor is told; `task_supervisor.py` reads it as JSON."""
+    """The supervisor's input, which `task_supervisor.py` reads as JSON."""
 
     argv: list[str]
     environment: dict[str, str]
@@ -30,21 +31,21 @@ class Launch:
     uid: int | None = None
     gid: int | None = None
     cgroups: list[str] = field(default_factory=list)
-    """`cgroup.procs` files to enter."""
+    """The `cgroup.procs` files of the cgroups to join."""
     address_space_bytes: int = 0
-    """RLIMIT_AS, where there is no control group to hold the memory; 0 is unlimited."""
+    """RLIMIT_AS, used if no cgroup limits the memory; 0 is unlimited."""
 
 
 @dataclass(frozen=True, slots=True)
 class Started:
     pid: int
-    """Of the task's first process, which leads its session and its process group."""
+    """The task's main process, which leads its session and process group."""
     supervisor: int
     at_ms: int
 
 
 class TaskDirectory:
-    """The files of one task. Whole files are written by rename, so none is ever half there."""
+    """The files of one task. State files are replaced atomically by a rename."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -55,7 +56,7 @@ class TaskDirectory:
 
     @property
     def container(self) -> str:
-        """Which of a pod's it is; "" in a plain task."""
+        """The container's name in its pod; "" for a plain task."""
         return self.path.name.partition(APART)[2]
 
     @property
@@ -82,8 +83,10 @@ class TaskDirectory:
         return (self.path / "task.pb").exists()
 
     def create(self, task: Task, memory: Path) -> None:
-        """Write the task down. What holds its environment is kept below `memory`, not on disk:
-        links lead there, and after a boot they lead nowhere, as the process is nowhere.
+        """Create the directory and store the task.
+
+        Files that contain the environment are symlinks into `memory`, so they never reach the disk.
+        After a reboot the links dangle and the task no longer exists, like its process.
         """
         self.work.mkdir(parents=True, exist_ok=True, mode=0o700)
         memory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -114,20 +117,20 @@ class TaskDirectory:
         return Launch(**self._read("launch.json"))
 
     def started(self) -> Started | None:
-        """Return what runs, or ran; None before it was started."""
+        """Return the pids and start time, or None if the task was never started."""
         found = self._read("started.json")
         return Started(**found) if found else None
 
     def ended(self) -> dict[str, Any]:
-        """Return what the supervisor wrote at the end; {} before it."""
+        """Return the exit status that the supervisor wrote, or {} before the exit."""
         return self._read("exit.json")
 
     def set_ended(self, code: int, error: str) -> None:
-        """Write down the end that no supervisor could."""
+        """Write the exit status on behalf of a supervisor that could not."""
         self._replace("exit.json", json.dumps({"code": code, "error": error}).encode())
 
     def forget_run(self) -> None:
-        """Be as before the start, but for the log."""
+        """Reset the task to its state before the start, but keep the log."""
         for name in ("exit.json", "started.json"):
             (self.path / name).unlink(missing_ok=True)
 
@@ -152,7 +155,7 @@ class TaskDirectory:
 
 
 def directories_of(root: Path, task_id: str) -> list[TaskDirectory]:
-    """Return the directories of one task, the first container's first."""
+    """Return the directories of one task, in container order."""
     alone = TaskDirectory(root / task_id)
     if alone.exists():
         return [alone]

@@ -1,10 +1,11 @@
-"""Runs one task's process, keeps its output and writes down how it ended. Standard library alone:
+"""Runs one task's process, logs its output and records its exit. Uses only the standard library.
 
     python -I -S task_supervisor.py TASK_DIRECTORY
 
-It outlives the agent that started it. Input: `launch.json`. Output, each written whole or not at
-all: `started.json` (pids) once the process runs, `exit.json` once it has ended; and `log`, with a
-line of output each: milliseconds, o or e (stdout or stderr), text. A large `log` becomes `log.1`.
+It outlives the agent that started it, and reads `launch.json`. It atomically writes `started.json`
+(pids) when the process is running and `exit.json` when it has exited. Each line of `log` has a
+timestamp in milliseconds, o or e (stdout or stderr), and the text. A large `log` is rotated to
+`log.1`.
 """
 
 import contextlib
@@ -17,12 +18,12 @@ import sys
 import time
 
 NOT_FOR_US = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""The task is told, not we."""
+"""The supervisor survives these signals; only the task should act on them."""
 LOG_BYTES_MAX = 5 << 20
 LINE_BYTES_MAX = 16 << 10
 """Longer lines are cut into pieces of this size."""
 DRAIN_S = 1.0
-"""How long output is read after the end, from children that hold the pipes."""
+"""How long to keep reading after the exit, from children that hold the pipes open."""
 
 
 def write_whole(path: str, value: dict[str, object]) -> None:
@@ -34,11 +35,11 @@ def write_whole(path: str, value: dict[str, object]) -> None:
 
 
 class Log:
-    """Lines of both streams in one file, the newest few megabytes of them."""
+    """Writes both output streams to one file, keeping the last few megabytes."""
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._file = open(path, "ab")  # noqa: PTH123, SIM115  open for as long as we live
+        self._file = open(path, "ab")  # noqa: PTH123, SIM115  stays open
         self._size = self._file.tell()
         self._rest = {"o": b"", "e": b""}
 
@@ -59,7 +60,7 @@ class Log:
     def _write(self, stream: str, lines: list[bytes]) -> None:
         head = b"%d %s " % (time.time_ns() // 1_000_000, stream.encode())
         data = b"".join(head + line + b"\n" for line in lines)
-        with contextlib.suppress(OSError):  # a full disk must not end the task
+        with contextlib.suppress(OSError):  # a full disk must not stop the task
             self._file.write(data)
             self._file.flush()
             self._size += len(data)
@@ -101,7 +102,7 @@ def launch(wanted: dict[str, object]) -> subprocess.Popen[bytes]:
 
 
 def relay(process: subprocess.Popen[bytes], log: Log) -> None:
-    """Keep the output until the process has ended and its pipes are closed, or nearly."""
+    """Log the output until the process has exited and its pipes are closed or DRAIN_S passes."""
     assert process.stdout is not None
     assert process.stderr is not None
     with selectors.DefaultSelector() as selector:
@@ -119,7 +120,7 @@ def relay(process: subprocess.Popen[bytes], log: Log) -> None:
                 if give_up_at is None:
                     give_up_at = time.monotonic() + DRAIN_S
                     with contextlib.suppress(ProcessLookupError):
-                        os.killpg(process.pid, signal.SIGKILL)  # what it left behind
+                        os.killpg(process.pid, signal.SIGKILL)  # its remaining children
                 elif time.monotonic() > give_up_at:
                     break
     log.end()
@@ -128,7 +129,7 @@ def relay(process: subprocess.Popen[bytes], log: Log) -> None:
 def main() -> None:
     directory = sys.argv[1]
     if os.fork():
-        os._exit(0)  # whoever started us has nothing to wait for
+        os._exit(0)  # daemonize, so that the agent has no child to reap
     os.setsid()
     # The agent signals only the task. A signal that also arrives here is the host shutting down.
     received: set[int] = set()

@@ -1,0 +1,73 @@
+"""The interfaces to a node's service load balancing and DNS server."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Collection,
+    Mapping,
+)
+from typing import Protocol
+
+from swarmpy.core.dns.zone import Book
+from swarmpy.core.network.routing import RoutingTable
+
+
+class DataPlane(Protocol):
+    """Forwards service traffic according to a routing table."""
+
+    @property
+    def carries_virtual_addresses(self) -> bool:
+        """Whether VIPs are supported. If not, service names resolve to task addresses."""
+
+    @property
+    def carries_virtual_ports(self) -> bool:
+        """Whether at least the VIPs of load balancers with explicit ports are supported."""
+
+    @property
+    def keeps_clients(self) -> bool:
+        """Whether other nodes may forward traffic here with the client's source address.
+
+        Replies then return through the forwarding node. Valid after `start`.
+        """
+
+    async def try_nodes(self) -> Mapping[str, float | None]:
+        """Ping every node that client traffic is forwarded to, over the forwarding path.
+
+        Returns the round-trip time in seconds by address; None after a timeout of one second.
+        """
+
+    async def start(self) -> None: ...
+
+    async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
+        """Route new connections by this table. Established connections are not affected.
+
+        Returns an error message by (protocol, port) for each port that could not be opened.
+        """
+
+    async def answered(self) -> None:
+        """Wait until no client awaits a response from a task that was removed from the table.
+
+        Connections that the data plane cannot inspect are ignored.
+        """
+
+    async def keep(self) -> None:
+        """Repair outside changes until cancelled. Returns at once if none are possible."""
+
+    async def close(self) -> None: ...
+
+
+class NameServer(Protocol):
+    """The DNS server for this node's containers."""
+
+    def install(self, book: Book) -> None:
+        """Serve this zone from now on. Before the first call, only external names resolve."""
+
+    async def serve(self, network_id: str, address: str) -> str:
+        """Listen on a network's gateway address.
+
+        Returns "" once any node of this swarm listens there, since nodes that share an engine share
+        its networks. Otherwise returns an error message; a retry may succeed.
+        """
+
+    async def keep(self, network_ids: Collection[str]) -> None:
+        """Stop listening on all networks except these."""

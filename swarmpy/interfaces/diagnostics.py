@@ -1,0 +1,45 @@
+"""The interfaces through which `swarmpy net doctor` probes the network."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget
+
+
+class Ways(Protocol):
+    """Probes ports and the path MTU from this host to others, for network diagnostics."""
+
+    async def try_port(self, target: ProbeTarget) -> PortProbe:
+        """Connect to a port; return the time taken in seconds, or the error."""
+
+    async def mtu_to(self, host: str) -> int:
+        """Return the path MTU to `host`, or 0 if it is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The source address and network namespace of a probe."""
+
+    address: str
+    pid: int = 0
+    """A process in the network namespace that has this address; 0 for the host's namespace."""
+
+
+class Asking(Protocol):
+    """Makes connections and DNS queries from a container's network, for diagnostics.
+
+    Each call takes at most two seconds, and raises Unavailable if it cannot be made from the given
+    origin.
+    """
+
+    async def call(self, place: Place, host: str, port: int) -> str:
+        """Open a connection. Return "" on success, otherwise the reason for the failure."""
+
+    async def look_up(self, place: Place, server: str, port: int, name: str) -> frozenset[str]:
+        """Return the IPv4 addresses that a DNS server resolves `name` to.
+
+        Raises:
+            NotFound: the server returned an error or did not respond.
+        """
