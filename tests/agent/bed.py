@@ -1,4 +1,4 @@
-"""One agent on one simulated machine, with a fake manager beside it, in virtual time."""
+"""A test harness: one agent on a simulated host with a fake manager, in virtual time."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ PATIENCE_S = 60.0
 
 
 class Bed:
-    """The machine n1 and its agent; managers m1 and m2 answer once they are started."""
+    """Node n1 and its agent. Managers m1 and m2 accept sessions once they are started."""
 
     def __init__(self, rng: random.Random) -> None:
         self.clock = VirtualClock(asyncio.get_running_loop())
@@ -106,8 +106,8 @@ class Bed:
         self._agent = asyncio.get_running_loop().create_task(agent.run())
 
     async def stop_agent(self) -> None:
-        """End it where it stands, as kill -9 would as far as others can tell."""
-        assert self._agent is not None, "the agent does not run"
+        """Cancel the agent. To other components this looks like kill -9."""
+        assert self._agent is not None, "the agent is not running"
         self._agent.cancel()
         await asyncio.wait([self._agent])
         if not self._agent.cancelled():
@@ -121,10 +121,10 @@ class Bed:
             await self.stop_manager(name)
 
     async def until(self, condition: Callable[[], object]) -> None:
-        """Return once it holds. Raises TimeoutError after a minute."""
+        """Wait until the condition holds. Raises TimeoutError after a minute."""
         async with asyncio.timeout(PATIENCE_S):
             while not condition():
-                assert self._agent is None or not self._agent.done(), "the agent ended"
+                assert self._agent is None or not self._agent.done(), "the agent exited"
                 await self.clock.sleep(0.01)
 
     async def until_state(self, task_id: str, state: TaskState.ValueType) -> None:
@@ -138,14 +138,14 @@ class Bed:
 
 
 def on_one_machine(body: Callable[[Bed], Awaitable[None]]) -> Callable[[], None]:
-    """Make a test of a coroutine that wants a bed."""
+    """Turn a coroutine function that takes a harness into a test."""
 
     async def main(rng: random.Random) -> None:
-        bed = Bed(rng)
+        harness = Bed(rng)
         try:
-            await body(bed)
+            await body(harness)
         finally:
-            await bed.close()
+            await harness.close()
 
     def test() -> None:
         run(main, seed=1)

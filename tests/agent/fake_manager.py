@@ -1,4 +1,4 @@
-"""A manager's dispatcher as an agent sees it: it is told what to assign, and remembers reports."""
+"""A fake dispatcher that sends scripted assignments and records what the agent reports."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class FakeManager(DispatcherServicer):
 
     def __init__(self, clock: Clock) -> None:
         self.refusal: SwarmPyError | None = None
-        """What every new session is answered with, if anything."""
+        """If set, every new session fails with this error."""
         self.protocols = to_wire(SUPPORTED)
         self.acknowledges = True
         self.inventories: list[list[str]] = []
@@ -82,13 +82,13 @@ class FakeManager(DispatcherServicer):
         self.closed_ports: list[list[int]] = []
         self.volumes_removed: list[list[str]] = []
         self.warnings: list[str] = []
-        """Why lines are missing."""
+        """Warnings about missing log lines."""
         self.disks: list[str] = []
-        """What was said of the node's disk."""
+        """The reported disk pressure messages."""
         self.engines: list[str] = []
-        """Why the node's engine was said not to answer."""
+        """The reported engine errors."""
         self.routes_indexes: list[int] = []
-        """What the node's routes were said to follow."""
+        """The reported store indexes of the node's routes."""
         self.usages: list[UsageReport] = []
         self.probes: list[ProbeReport] = []
         self.output: list[ExecOutput] = []
@@ -98,10 +98,10 @@ class FakeManager(DispatcherServicer):
         self._version = 0
         self._outbox: asyncio.Queue[ManagerMessage] | None = None
 
-    # --- what tests let it say
+    # --- messages to the agent
 
     def assign(self, *items: Item, routes_index: int = 0) -> None:
-        """Let the node hold these, in addition or in place of the same rows."""
+        """Add these assignments, replacing any with the same ids."""
         self._held.update({(table_of(item), item.id): item for item in items})
         changed = [assignment(item) for item in items]
         self._say_diff(AssignmentDiff(changed=changed, routes_index=routes_index))
@@ -111,7 +111,7 @@ class FakeManager(DispatcherServicer):
         self._say_diff(AssignmentDiff(removed=[AssignmentRemoval(table=table, id=row_id)]))
 
     def forget_silently(self, table: str, row_id: str) -> None:
-        """Let the node learn of it by its next full set only."""
+        """Remove an assignment without a diff, so that only the next full set shows it."""
         del self._held[table, row_id]
 
     def say(self, message: ManagerMessage) -> None:
@@ -127,7 +127,7 @@ class FakeManager(DispatcherServicer):
         if self._outbox is not None:
             self.say(ManagerMessage(diff=diff))
 
-    # --- what it saw
+    # --- recorded state
 
     def state(self, task_id: str) -> TaskState.ValueType | None:
         return self.statuses[task_id].state if task_id in self.statuses else None
@@ -212,10 +212,10 @@ class FakeManager(DispatcherServicer):
             self.output.append(output)
 
     async def RenewCertificate(self, request: Any, context: Any) -> Any:  # noqa: N802
-        raise AssertionError("an agent does not ask for certificates")
+        raise AssertionError("an agent does not request certificates")
 
     async def JoinQuorum(self, request: Any, context: Any) -> Any:  # noqa: N802
         raise AssertionError("an agent does not join the quorum")
 
     async def Join(self, request: Any, context: Any) -> Any:  # noqa: N802
-        raise AssertionError("an agent has joined")
+        raise AssertionError("an agent's node has already joined")

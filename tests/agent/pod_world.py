@@ -1,4 +1,4 @@
-"""One pod on one node whose containers are moved by steps and by what happens to them."""
+"""Simulates one pod by applying the state machine's steps and scripted container events."""
 
 from __future__ import annotations
 
@@ -35,22 +35,22 @@ STEPS_MAX = 200
 
 @dataclass
 class PodWorld:
-    """Does at once what it is told; hooks and probes answer as `answers` says: "" is well."""
+    """Executes each step instantly. Probes and hooks return the entry in `results`, or pass."""
 
     task: Task
     now_ms: int = 1_000_000
     status: TaskStatus = field(default_factory=lambda: TaskStatus(state=TASK_STATE_ASSIGNED))
     pod: PodSight = field(default_factory=PodSight)
     answers: dict[str, str] = field(default_factory=dict)
-    """By "NAME/KIND" or "NAME/post-start"."""
+    """Error messages by "NAME/KIND" or "NAME/post-start"."""
     digests: dict[str, str] = field(default_factory=dict)
-    """Of images, as the registry that they came from says."""
+    """The registry digest of each image."""
     told: list[str] = field(default_factory=list)
-    """Every step but reports and waits, in words."""
+    """A description of each executed step, except reports and waits."""
     runs: int = 0
 
     def settle(self, for_s: float = 0.0) -> None:
-        """Do what is next until nothing is, for so long."""
+        """Execute steps until none is due, while advancing the time by `for_s`."""
         until_ms = self.now_ms + round(for_s * 1000)
         for _ in range(STEPS_MAX):
             step = next_step(self.task, self.seen, self.now_ms)
@@ -61,7 +61,7 @@ class PodWorld:
                 return
             else:
                 self._do(step)
-        raise AssertionError(f"it does not come to rest: {self.told[-5:]}")
+        raise AssertionError(f"the pod does not settle: {self.told[-5:]}")
 
     @property
     def seen(self) -> Seen:
@@ -75,17 +75,17 @@ class PodWorld:
         return next(one for one in self.status.containers if one.name == name)
 
     def ends(self, name: str, code: int = 0, *, after_s: float = 0.0) -> None:
-        """Let a container end by itself, and see to it."""
+        """Make a container exit, and execute the resulting steps."""
         self.settle(after_s)
         self._set(name, running=False, exit=Exit(code), ports=())
         self.settle()
 
     def restart_agent(self) -> None:
-        """Forget everything that is neither written down nor seen by looking."""
+        """Drop all state that is neither checkpointed nor observable on the containers."""
         self.pod = PodSight(self.pod.containers)
         self.status = TaskStatus.FromString(self.status.SerializeToString())
 
-    # --- inside
+    # --- internals
 
     def _do(self, step: Step) -> None:
         if not isinstance(step, Report):
@@ -111,7 +111,7 @@ class PodWorld:
             case Remove():
                 self.pod = replace(self.pod, containers={})
             case AwaitExit() | Nothing() | Wait():
-                raise AssertionError("there is nothing to do")
+                raise AssertionError("a wait cannot be executed")
 
     def _answer(self, name: str, kind: Kind, run_id: str) -> None:
         spec = next(one for one in all_containers(self.task.spec) if one.name == name)
@@ -135,7 +135,7 @@ class PodWorld:
 def in_words(step: Step) -> str:
     match step:
         case AskProbe(name, kind):
-            return f"ask {name} {kind}"
+            return f"probe {name} {kind}"
         case PostStart(name):
             return f"post-start {name}"
         case Stop(grace_s, _, name):

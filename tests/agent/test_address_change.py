@@ -10,20 +10,20 @@ from tests.agent.bed import STATE, Bed, on_one_machine, task
 
 
 @on_one_machine
-async def test_only_tasks_bound_to_the_old_address_fail(bed: Bed) -> None:
+async def test_only_tasks_bound_to_the_old_address_fail(harness: Bed) -> None:
     on_host = task("host", port=81)
     on_host.ports[0].mode = PUBLISH_MODE_HOST
-    await bed.start_manager()
-    bed.manager.assign(task("routed", port=80), task("plain"), on_host)
-    bed.start_agent()
+    await harness.start_manager()
+    harness.manager.assign(task("routed", port=80), task("plain"), on_host)
+    harness.start_agent()
     for task_id in ("routed", "plain", "host"):
-        await bed.until_state(task_id, TASK_STATE_RUNNING)
-    await bed.stop_agent()
+        await harness.until_state(task_id, TASK_STATE_RUNNING)
+    await harness.stop_agent()
 
-    fail_tasks_on_old_address(LocalTasks(bed.disk, STATE / "tasks", seal()), now_ms=1)
-    bed.start_agent()
-    await bed.until_state("routed", TASK_STATE_FAILED)
-    assert "previous address" in bed.manager.statuses["routed"].error
-    await bed.clock.sleep(30)
-    running = {one.task_id for one in await bed.runtime.containers() if one.running}
+    fail_tasks_on_old_address(LocalTasks(harness.disk, STATE / "tasks", seal()), now_ms=1)
+    harness.start_agent()
+    await harness.until_state("routed", TASK_STATE_FAILED)
+    assert "previous address" in harness.manager.statuses["routed"].error
+    await harness.clock.sleep(30)
+    running = {one.task_id for one in await harness.runtime.containers() if one.running}
     assert running == {"plain", "host"}

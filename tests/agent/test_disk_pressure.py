@@ -1,4 +1,4 @@
-"""A node whose disk is nearly full takes no new tasks, and says so."""
+"""A node whose disk is nearly full reports disk pressure and receives no new tasks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.core.scheduler.test_filters import ask
 
 
 @pytest.mark.parametrize(
-    ("free_gib", "total_gib", "before", "words"),
+    ("free_gib", "total_gib", "before", "message"),
     [
         (50, 100, "", ""),
         (10, 100, "", ""),
@@ -29,17 +29,17 @@ from tests.core.scheduler.test_filters import ask
         "a fifth more is", "it stays full",
     ],
 )  # fmt: skip
-def test_pressure(free_gib: float, total_gib: float, before: str, words: str) -> None:
-    assert disk_pressure(int(free_gib * GIB), int(total_gib * GIB), "/d", before) == words
+def test_pressure(free_gib: float, total_gib: float, before: str, message: str) -> None:
+    assert disk_pressure(int(free_gib * GIB), int(total_gib * GIB), "/d", before) == message
 
 
 @given(st.integers(0, 100 * GIB), st.integers(0, 100 * GIB))
-def test_looking_again_changes_nothing(free: int, more: int) -> None:
+def test_the_result_is_stable(free: int, more: int) -> None:
     first = disk_pressure(free, free + more, "/d", "")
     assert disk_pressure(free, free + more, "/d", first) == first
 
 
-def test_no_node_is_promised_more_disk_than_it_has() -> None:
+def test_disk_reservations_cannot_exceed_capacity() -> None:
     on, waiting, other = node("a"), task("t"), task("o", on="a", state=TASK_STATE_RUNNING)
     on.description.resources.disk_bytes = 10 * GIB
     waiting.spec.reservations.disk_bytes = 4 * GIB
@@ -54,7 +54,7 @@ def test_no_node_is_promised_more_disk_than_it_has() -> None:
     assert helps == "make room for 4 GiB of disk on host-a, or reserve less"
 
 
-def test_no_task_is_placed_where_the_disk_is_full() -> None:
+def test_no_task_is_scheduled_under_disk_pressure() -> None:
     on = node("a")
     assert ask("disk", task("t"), on)[1:3] == (True, "its disk has room")
     on.status.disk_pressure = "0.5 GiB of 20.0 GiB are free at /d"

@@ -1,4 +1,4 @@
-"""Managers hear whether a node's disk has room: at once, after changes, and in each session."""
+"""Disk pressure is reported at the start of each session and after each change."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from tests.agent.bed import Bed, on_one_machine
 
 
 @on_one_machine
-async def test_a_disk_that_fills_up_is_reported_and_so_is_room(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.disks == [""])
-    bed.runtime.space = DiskSpace("/d", GIB // 2, 100 * GIB)
-    await bed.until(lambda: len(bed.manager.disks) == 2)
-    assert bed.manager.disks[1] == "0.5 GiB of 100.0 GiB are free at /d"
-    bed.runtime.space = DiskSpace("/d", 50 * GIB, 100 * GIB)
-    await bed.until(lambda: bed.manager.disks[2:] == [""])
-    await bed.clock.sleep(60)
-    assert len(bed.manager.disks) == 3, "nothing else has changed"
-    await bed.stop_manager()
-    await bed.start_manager()
-    await bed.until(lambda: bed.manager.disks[3:] == [""])
+async def test_disk_pressure_and_recovery_are_reported(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.disks == [""])
+    harness.runtime.space = DiskSpace("/d", GIB // 2, 100 * GIB)
+    await harness.until(lambda: len(harness.manager.disks) == 2)
+    assert harness.manager.disks[1] == "0.5 GiB of 100.0 GiB are free at /d"
+    harness.runtime.space = DiskSpace("/d", 50 * GIB, 100 * GIB)
+    await harness.until(lambda: harness.manager.disks[2:] == [""])
+    await harness.clock.sleep(60)
+    assert len(harness.manager.disks) == 3, "nothing else has changed"
+    await harness.stop_manager()
+    await harness.start_manager()
+    await harness.until(lambda: harness.manager.disks[3:] == [""])

@@ -1,4 +1,4 @@
-"""Managers hear when a node's engine falls silent, and when it answers again."""
+"""The agent reports when the engine stops responding and when it recovers."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from tests.agent.bed import Bed, on_one_machine
 
 
 @on_one_machine
-async def test_an_engine_that_falls_silent_is_reported_and_so_is_its_return(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.engines == [""])
-    bed.runtime.available = False
-    await bed.clock.sleep(3)
-    assert bed.manager.engines == ["", "the engine of n1 does not answer"]
-    await bed.stop_manager()
-    await bed.start_manager()
-    await bed.until(lambda: len(bed.manager.engines) == 3)
-    assert bed.manager.engines[-1], "each manager is told"
-    bed.runtime.available = True
-    await bed.clock.sleep(3)
-    assert bed.manager.engines[3:] == [""]
+async def test_an_engine_outage_and_recovery_are_reported(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.engines == [""])
+    harness.runtime.available = False
+    await harness.clock.sleep(3)
+    assert harness.manager.engines == ["", "the engine of n1 does not answer"]
+    await harness.stop_manager()
+    await harness.start_manager()
+    await harness.until(lambda: len(harness.manager.engines) == 3)
+    assert harness.manager.engines[-1], "it is reported in each session"
+    harness.runtime.available = True
+    await harness.clock.sleep(3)
+    assert harness.manager.engines[3:] == [""]

@@ -1,4 +1,4 @@
-"""What a node's ingress router is told while routes and tasks come and go."""
+"""The ingress table follows changes to routes and tasks."""
 
 from __future__ import annotations
 
@@ -13,90 +13,90 @@ from tests.core.routes.test_http_table import route, to, told
 SHOP = route("shop", HttpMatch(hosts=["shop.example"]), backends=[to("web")])
 
 
-async def with_a_route(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    bed.manager.assign(SHOP, told("web", "t1", "t2"))
-    await bed.until(lambda: bed.ingress.running and bed.ingress.tables)
+async def with_a_route(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    harness.manager.assign(SHOP, told("web", "t1", "t2"))
+    await harness.until(lambda: harness.ingress.running and harness.ingress.tables)
 
 
 @on_one_machine
-async def test_a_router_runs_while_there_are_routes(bed: Bed) -> None:
-    await with_a_route(bed)
-    assert bed.manager.hellos[0].description.has_ingress
-    assert {bed.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1"), (200, "t2")}
-    bed.manager.take_away("routes", "shop")
-    await bed.until(lambda: not bed.ingress.running)
-    bed.manager.assign(SHOP)
-    await bed.until(lambda: bed.ingress.running)
+async def test_a_router_runs_while_there_are_routes(harness: Bed) -> None:
+    await with_a_route(harness)
+    assert harness.manager.hellos[0].description.has_ingress
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1"), (200, "t2")}
+    harness.manager.take_away("routes", "shop")
+    await harness.until(lambda: not harness.ingress.running)
+    harness.manager.assign(SHOP)
+    await harness.until(lambda: harness.ingress.running)
 
 
 @on_one_machine
-async def test_a_task_that_leaves_gets_no_more_requests(bed: Bed) -> None:
-    await with_a_route(bed)
-    bed.manager.assign(told("web", "t1"))
-    await bed.until(lambda: len(bed.ingress.tables) > 1)
-    assert {bed.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
-    assert [table.version for table in bed.ingress.tables] == [1, 2]
+async def test_a_task_that_leaves_gets_no_more_requests(harness: Bed) -> None:
+    await with_a_route(harness)
+    harness.manager.assign(told("web", "t1"))
+    await harness.until(lambda: len(harness.ingress.tables) > 1)
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
+    assert [table.version for table in harness.ingress.tables] == [1, 2]
 
 
 @on_one_machine
-async def test_managers_hear_when_everything_here_follows_new_routes(bed: Bed) -> None:
-    await with_a_route(bed)
-    bed.ingress.may_follow.clear()
-    bed.manager.assign(told("web", "t1"), routes_index=7)
-    await bed.clock.sleep(60)
-    assert bed.manager.routes_indexes == []
-    bed.ingress.may_follow.set()
-    await bed.until(lambda: bed.manager.routes_indexes == [7])
-    assert {bed.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
+async def test_the_routes_index_is_reported_once_the_router_uses_it(harness: Bed) -> None:
+    await with_a_route(harness)
+    harness.ingress.may_follow.clear()
+    harness.manager.assign(told("web", "t1"), routes_index=7)
+    await harness.clock.sleep(60)
+    assert harness.manager.routes_indexes == []
+    harness.ingress.may_follow.set()
+    await harness.until(lambda: harness.manager.routes_indexes == [7])
+    assert {harness.ingress.answer("shop.example") for _ in range(4)} == {(200, "t1")}
 
 
 @on_one_machine
-async def test_routes_follow_once_tasks_that_left_have_answered_who_asked_before(bed: Bed) -> None:
-    await with_a_route(bed)
+async def test_the_routes_index_is_reported_after_requests_in_flight_finish(harness: Bed) -> None:
+    await with_a_route(harness)
     for index, has_answered in enumerate(
-        [bed.data_plane.has_answered, bed.ingress.has_answered], start=7
+        [harness.data_plane.has_answered, harness.ingress.has_answered], start=7
     ):
         has_answered.clear()
-        bed.manager.assign(told("web", f"t{index}"), routes_index=index)
-        await bed.clock.sleep(DRAIN_MAX_S / 2)
-        assert bed.manager.routes_indexes[-1:] != [index]
+        harness.manager.assign(told("web", f"t{index}"), routes_index=index)
+        await harness.clock.sleep(DRAIN_MAX_S / 2)
+        assert harness.manager.routes_indexes[-1:] != [index]
         has_answered.set()
-        await bed.until(partial(bed.manager.routes_indexes.__contains__, index))
+        await harness.until(partial(harness.manager.routes_indexes.__contains__, index))
 
 
 @on_one_machine
-async def test_an_answer_that_never_comes_is_not_awaited_for_ever(bed: Bed) -> None:
-    await with_a_route(bed)
-    bed.data_plane.has_answered.clear()
-    bed.manager.assign(told("web", "t1"), routes_index=7)
-    await bed.clock.sleep(DRAIN_MAX_S + 1)
-    assert bed.manager.routes_indexes == [7]
+async def test_the_wait_for_requests_in_flight_is_limited(harness: Bed) -> None:
+    await with_a_route(harness)
+    harness.data_plane.has_answered.clear()
+    harness.manager.assign(told("web", "t1"), routes_index=7)
+    await harness.clock.sleep(DRAIN_MAX_S + 1)
+    assert harness.manager.routes_indexes == [7]
 
 
 @on_one_machine
-async def test_routes_stay_while_no_manager_answers(bed: Bed) -> None:
-    await with_a_route(bed)
-    await bed.stop_manager()
-    await bed.clock.sleep(60)
-    assert bed.ingress.answer("shop.example")[0] == 200
+async def test_routes_stay_without_managers(harness: Bed) -> None:
+    await with_a_route(harness)
+    await harness.stop_manager()
+    await harness.clock.sleep(60)
+    assert harness.ingress.answer("shop.example")[0] == 200
 
 
 @on_one_machine
-async def test_a_port_that_somebody_else_has_is_told_and_tried_again(bed: Bed) -> None:
-    bed.ingress.closed["0.0.0.0:80"] = "address already in use"
-    await with_a_route(bed)
-    await bed.until(lambda: [80] in bed.manager.closed_ports)
-    bed.ingress.closed.clear()
-    await bed.until(lambda: bed.manager.closed_ports[-1] == [])
+async def test_a_port_in_use_is_reported_and_retried(harness: Bed) -> None:
+    harness.ingress.closed["0.0.0.0:80"] = "address already in use"
+    await with_a_route(harness)
+    await harness.until(lambda: [80] in harness.manager.closed_ports)
+    harness.ingress.closed.clear()
+    await harness.until(lambda: harness.manager.closed_ports[-1] == [])
 
 
 @on_one_machine
-async def test_a_manager_may_ask_how_the_router_does(bed: Bed) -> None:
-    await with_a_route(bed)
-    bed.ingress.answer("shop.example")
-    bed.manager.say(ManagerMessage(ingress=IngressQuestion(id="q")))
-    await bed.until(lambda: bed.manager.ingress)
-    (answer,) = bed.manager.ingress
+async def test_the_ingress_report_is_sent_on_request(harness: Bed) -> None:
+    await with_a_route(harness)
+    harness.ingress.answer("shop.example")
+    harness.manager.say(ManagerMessage(ingress=IngressQuestion(id="q")))
+    await harness.until(lambda: harness.manager.ingress)
+    (answer,) = harness.manager.ingress
     assert (answer.question_id, answer.report.routes[0].route_id) == ("q", "shop")

@@ -1,4 +1,4 @@
-"""Files that change in place reach running tasks, and the container is not started again."""
+"""Live configs and secrets are updated in running tasks without a restart."""
 
 from __future__ import annotations
 
@@ -22,54 +22,54 @@ def version(number: int) -> tuple[Config, NewestFile]:
     return config, NewestFile(id="configs/motd", row_id=config.id)
 
 
-def shown(bed: Bed) -> bytes:
+def shown(harness: Bed) -> bytes:
     (reference,) = follower().spec.containers[0].configs
-    spec = bed.runtime.prepared["t1"].find("config", reference)
+    spec = harness.runtime.prepared["t1"].find("config", reference)
     return b"" if spec is None else spec.data
 
 
 @on_one_machine
-async def test_a_new_version_is_shown_to_the_task_that_runs(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(*version(1), follower())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    assert shown(bed) == b"1"
-    bed.manager.assign(*version(2))
-    await bed.until(lambda: shown(bed) == b"2")
-    assert bed.runtime.starts["t1"] == 1
+async def test_a_running_task_gets_the_new_version(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(*version(1), follower())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    assert shown(harness) == b"1"
+    harness.manager.assign(*version(2))
+    await harness.until(lambda: shown(harness) == b"2")
+    assert harness.runtime.starts["t1"] == 1
 
 
 @on_one_machine
-async def test_a_task_waits_for_the_version_that_it_follows(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(follower())
-    bed.start_agent()
-    await bed.clock.sleep(5)
-    assert "t1" not in bed.runtime.prepared
-    bed.manager.assign(*version(1))
-    await bed.until_state("t1", TASK_STATE_RUNNING)
+async def test_a_task_waits_for_its_live_config(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(follower())
+    harness.start_agent()
+    await harness.clock.sleep(5)
+    assert "t1" not in harness.runtime.prepared
+    harness.manager.assign(*version(1))
+    await harness.until_state("t1", TASK_STATE_RUNNING)
 
 
 @on_one_machine
-async def test_what_the_engine_did_not_take_is_shown_when_it_answers(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(*version(1), follower())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    bed.runtime.available = False
-    bed.manager.assign(*version(2))
-    await bed.clock.sleep(5)
-    bed.runtime.available = True
-    await bed.until(lambda: shown(bed) == b"2")
+async def test_an_update_is_retried_when_the_engine_recovers(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(*version(1), follower())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    harness.runtime.available = False
+    harness.manager.assign(*version(2))
+    await harness.clock.sleep(5)
+    harness.runtime.available = True
+    await harness.until(lambda: shown(harness) == b"2")
 
 
 @on_one_machine
-async def test_environment_templates_know_the_node(bed: Bed) -> None:
-    await bed.start_manager()
+async def test_environment_templates_can_use_node_fields(harness: Bed) -> None:
+    await harness.start_manager()
     one = task()
     one.spec.containers[0].environment["WHERE"] = "{{.Node.Hostname}}/{{.Task.Slot}}"
-    bed.manager.assign(one)
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    assert bed.runtime.made["t1"].spec.containers[0].environment["WHERE"] == "one/1"
+    harness.manager.assign(one)
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    assert harness.runtime.made["t1"].spec.containers[0].environment["WHERE"] == "one/1"

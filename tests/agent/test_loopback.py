@@ -1,4 +1,4 @@
-"""The same agent over real gRPC on a real disk, so that nothing rests on the memory network."""
+"""Runs the agent with real gRPC and a real disk, to check that it does not depend on the fakes."""
 
 import asyncio
 import random
@@ -26,7 +26,7 @@ from tests.agent.fake_manager import FakeManager
 
 
 class PlainTransport:
-    """gRPC without certificates: who calls is not what these tests are about."""
+    """gRPC without TLS; these tests do not cover authentication."""
 
     identity_version = 0
 
@@ -34,11 +34,11 @@ class PlainTransport:
         return grpc.aio.insecure_channel(address)
 
     async def serve(self, address: str, register: Callable[[grpc.aio.Server], None]) -> RpcServer:
-        raise AssertionError("an agent serves nobody")
+        raise AssertionError("an agent runs no server")
 
 
 async def nobody_cares(_: Any) -> None:
-    """Take a message that these tests are not about."""
+    """Ignore a callback."""
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -98,7 +98,7 @@ async def test_a_task_runs_and_ends_over_real_grpc(tmp_path: Path) -> None:
     await with_agent(tmp_path, body)
 
 
-async def test_lines_and_commands_travel_over_real_grpc(tmp_path: Path) -> None:
+async def test_logs_and_exec_work_over_real_grpc(tmp_path: Path) -> None:
     async def body(manager: FakeManager, _: FakeRuntime) -> None:
         manager.assign(task(log="one\ntwo"))
         await until(lambda: manager.state("t1") == TASK_STATE_RUNNING)
@@ -116,7 +116,7 @@ async def test_lines_and_commands_travel_over_real_grpc(tmp_path: Path) -> None:
     await with_agent(tmp_path, body)
 
 
-async def test_a_session_that_breaks_is_opened_again(tmp_path: Path) -> None:
+async def test_a_failed_session_is_reopened(tmp_path: Path) -> None:
     async def body(manager: FakeManager, _: FakeRuntime) -> None:
         await until(lambda: manager.heartbeats)
         manager.skip_a_version()

@@ -1,4 +1,4 @@
-"""The name server is told what the node knows, and is open where its tasks ask."""
+"""The DNS server gets the current zone and listens on the networks of local tasks."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Scene:
         self.names = Names(self.server, "n1", address, self.networks)
 
     def addresses(self, name: str) -> list[str]:
-        """Return what a task of this node would hear."""
+        """Resolve a name as a task on this node would."""
         book = self.server.books[-1]
         asker = book.asker("net", "10.1.0.77")
         assert asker is not None
@@ -66,7 +66,7 @@ class Scene:
 
 
 @pytest.fixture
-async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
+async def env(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
     monkeypatch.setattr(module, "CHECK_S", 0.01)
     made = Scene()
     async with TaskGroup() as group:
@@ -75,44 +75,44 @@ async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
         running.cancel()
 
 
-async def test_it_is_open_where_tasks_are_and_nowhere_else(scene: Scene) -> None:
+async def test_it_listens_only_on_networks_with_tasks(env: Scene) -> None:
     ended, coming = task(3, "gone", TASK_STATE_FAILED), task(4, "to come", TASK_STATE_PREPARING)
-    scene.names.take([task(1), task(2, "other"), ended, coming])
-    await scene.until(lambda: scene.server.served)
-    assert scene.server.served == {"net": "10.1.0.254", "other": "10.1.0.254"}
-    scene.names.take([task(1)])
-    await scene.until(lambda: scene.server.served == {"net": "10.1.0.254"})
+    env.names.take([task(1), task(2, "other"), ended, coming])
+    await env.until(lambda: env.server.served)
+    assert env.server.served == {"net": "10.1.0.254", "other": "10.1.0.254"}
+    env.names.take([task(1)])
+    await env.until(lambda: env.server.served == {"net": "10.1.0.254"})
 
 
-async def test_what_cannot_be_opened_is_told_and_tried_again(scene: Scene) -> None:
+async def test_a_listen_error_is_reported_and_retried(env: Scene) -> None:
     told: list[dict[str, str]] = []
-    scene.names.on_faults = lambda: told.append(dict(scene.names.faults))
-    scene.server.refused["net"] = "port 53 is in use by another program"
-    scene.names.take([task(1)])
-    await scene.until(lambda: told)
-    scene.server.refused.clear()
-    await scene.until(lambda: len(told) == 2)
+    env.names.on_faults = lambda: told.append(dict(env.names.faults))
+    env.server.refused["net"] = "port 53 is in use by another program"
+    env.names.take([task(1)])
+    await env.until(lambda: told)
+    env.server.refused.clear()
+    await env.until(lambda: len(told) == 2)
     assert told == [{"net": "port 53 is in use by another program"}, {}]
-    assert scene.server.served == {"net": "10.1.0.254"}
+    assert env.server.served == {"net": "10.1.0.254"}
 
 
-async def test_nothing_is_said_before_managers_have_told(scene: Scene) -> None:
-    scene.networks.clear()
-    scene.names.follow({}, HOSTS)
-    scene.names.take([task(1)])
-    await scene.until(lambda: scene.server.served)
-    assert scene.server.books == []
+async def test_no_zone_is_installed_before_the_first_assignments(env: Scene) -> None:
+    env.networks.clear()
+    env.names.follow({}, HOSTS)
+    env.names.take([task(1)])
+    await env.until(lambda: env.server.served)
+    assert env.server.books == []
 
 
-async def test_what_changes_is_told_once(scene: Scene) -> None:
-    scene.names.follow({WEB.id: WEB}, HOSTS)
-    scene.names.take([task(1)])
-    await scene.until(lambda: scene.server.served)
-    assert len(scene.server.books) == 1
-    scene.names.follow({}, HOSTS)
-    await scene.until(lambda: len(scene.server.books) == 2)
+async def test_each_change_is_installed_once(env: Scene) -> None:
+    env.names.follow({WEB.id: WEB}, HOSTS)
+    env.names.take([task(1)])
+    await env.until(lambda: env.server.served)
+    assert len(env.server.books) == 1
+    env.names.follow({}, HOSTS)
+    await env.until(lambda: len(env.server.books) == 2)
     await asyncio.sleep(0.05)
-    assert len(scene.server.books) == 2
+    assert len(env.server.books) == 2
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ async def test_what_changes_is_told_once(scene: Scene) -> None:
         pytest.param("n1", {"n2": "n2"}, False, False, ["11"], ["11"], id="hosts without address"),
     ],
 )
-async def test_tasks_are_named_where_they_can_be_reached(
+async def test_names_resolve_only_to_reachable_tasks(
     address: str,
     hosts: dict[str, str],
     spans: bool,
@@ -141,14 +141,14 @@ async def test_tasks_are_named_where_they_can_be_reached(
     web: list[str],
     tasks: list[str],
 ) -> None:
-    scene = Scene(address)
-    scene.names.makes_overlays = spans
-    scene.names.has_virtual_addresses = virtual
-    scene.names.follow({WEB.id: WEB}, hosts)
-    scene.names.take([task(1)])
+    env = Scene(address)
+    env.names.makes_overlays = spans
+    env.names.has_virtual_addresses = virtual
+    env.names.follow({WEB.id: WEB}, hosts)
+    env.names.take([task(1)])
     async with TaskGroup() as group:
-        running = group.create_task(scene.names.run())
-        await scene.until(lambda: scene.server.books)
+        running = group.create_task(env.names.run())
+        await env.until(lambda: env.server.books)
         running.cancel()
-    assert scene.addresses("web") == [f"10.1.0.{number}" for number in web]
-    assert scene.addresses("tasks.web") == [f"10.1.0.{number}" for number in tasks]
+    assert env.addresses("web") == [f"10.1.0.{number}" for number in web]
+    assert env.addresses("tasks.web") == [f"10.1.0.{number}" for number in tasks]

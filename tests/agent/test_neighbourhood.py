@@ -1,4 +1,4 @@
-"""What an agent tells its neighbours, and what it hears from them, with a manager or without."""
+"""The agent announces and applies endpoints through gossip, with or without a manager."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ BALANCER = ServiceEndpoints(
 )
 
 
-def neighbour(bed: Bed, number: int) -> FakeNeighbours:
-    other = FakeNeighbours(bed.gossip, f"n{number}", f"10.0.0.{number}:7947")
+def neighbour(harness: Bed, number: int) -> FakeNeighbours:
+    other = FakeNeighbours(harness.gossip, f"n{number}", f"10.0.0.{number}:7947")
     other.set_keys(RING)
     return other
 
@@ -43,106 +43,106 @@ def answering(task_id: str) -> GossipEndpoint:
     return GossipEndpoint(network_id="mesh", task_id=task_id, service_id="s", ports=ports)
 
 
-def tasks(bed: Bed) -> set[str]:
-    return {endpoint.task_id for endpoint in bed.data_plane.reachable(8080)}
+def tasks(harness: Bed) -> set[str]:
+    return {endpoint.task_id for endpoint in harness.data_plane.reachable(8080)}
 
 
 @on_one_machine
-async def test_neighbours_are_told_of_tasks_while_they_run(bed: Bed) -> None:
-    bed.neighbours.set_keys(RING)
-    other = neighbour(bed, 2)
-    await bed.start_manager()
-    bed.manager.assign(task(port=80))
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    await bed.until(lambda: [one.task_id for one in other.picture.endpoints.values()] == ["t1"])
-    bed.runtime.kill("t1")
-    await bed.until(lambda: not other.picture.endpoints)
+async def test_tasks_are_announced_while_they_run(harness: Bed) -> None:
+    harness.neighbours.set_keys(RING)
+    other = neighbour(harness, 2)
+    await harness.start_manager()
+    harness.manager.assign(task(port=80))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    await harness.until(lambda: [one.task_id for one in other.picture.endpoints.values()] == ["t1"])
+    harness.runtime.kill("t1")
+    await harness.until(lambda: not other.picture.endpoints)
 
 
 @on_one_machine
-async def test_routes_follow_neighbours_while_no_manager_answers(bed: Bed) -> None:
-    bed.neighbours.set_keys(RING)
-    second, third = neighbour(bed, 2), neighbour(bed, 3)
+async def test_routes_follow_gossip_without_managers(harness: Bed) -> None:
+    harness.neighbours.set_keys(RING)
+    second, third = neighbour(harness, 2), neighbour(harness, 3)
     second.put_all([answering("a")])
     third.put_all([answering("b")])
-    await bed.start_manager()
-    bed.manager.assign(BALANCER)
-    bed.start_agent()
-    await bed.until(lambda: tasks(bed) == {"a", "b"})
-    await bed.stop_manager()
+    await harness.start_manager()
+    harness.manager.assign(BALANCER)
+    harness.start_agent()
+    await harness.until(lambda: tasks(harness) == {"a", "b"})
+    await harness.stop_manager()
 
     third.put_all([])
-    await bed.until(lambda: tasks(bed) == {"a"})
+    await harness.until(lambda: tasks(harness) == {"a"})
     third.put_all([answering("b"), answering("c")])
-    await bed.until(lambda: tasks(bed) == {"a", "b", "c"})
-    bed.gossip.kill("n2", certain=False)
-    await bed.until(lambda: tasks(bed) == {"b", "c"})
-    bed.gossip.revive("n2")
-    await bed.until(lambda: tasks(bed) == {"a", "b", "c"})
+    await harness.until(lambda: tasks(harness) == {"a", "b", "c"})
+    harness.gossip.kill("n2", certain=False)
+    await harness.until(lambda: tasks(harness) == {"b", "c"})
+    harness.gossip.revive("n2")
+    await harness.until(lambda: tasks(harness) == {"a", "b", "c"})
 
 
 @on_one_machine
-async def test_the_way_to_a_node_stays_while_its_daemon_is_down(bed: Bed) -> None:
-    """Its kernel sends clients on all the same, and they wait for an answer."""
-    bed.neighbours.set_keys(RING)
-    second, third = neighbour(bed, 2), neighbour(bed, 3)
+async def test_the_tunnel_to_a_node_stays_while_its_daemon_is_down(harness: Bed) -> None:
+    """Its kernel still forwards client traffic, which needs a return path."""
+    harness.neighbours.set_keys(RING)
+    second, third = neighbour(harness, 2), neighbour(harness, 3)
     second.put_all([itself("n2", "10.0.0.2")])
-    await bed.start_manager()
-    bed.manager.assign(BALANCER)
-    bed.start_agent()
+    await harness.start_manager()
+    harness.manager.assign(BALANCER)
+    harness.start_agent()
 
     def led_to() -> frozenset[str]:
-        return bed.data_plane.tables[-1].nodes if bed.data_plane.tables else frozenset()
+        return harness.data_plane.tables[-1].nodes if harness.data_plane.tables else frozenset()
 
-    await bed.until(lambda: led_to() == {"10.0.0.2"})
-    bed.gossip.kill("n2")
+    await harness.until(lambda: led_to() == {"10.0.0.2"})
+    harness.gossip.kill("n2")
     third.put_all([itself("n3", "10.0.0.3")])
-    await bed.until(lambda: led_to() == {"10.0.0.2", "10.0.0.3"})
+    await harness.until(lambda: led_to() == {"10.0.0.2", "10.0.0.3"})
     await second.leave()
-    await bed.until(lambda: led_to() == {"10.0.0.3"})
+    await harness.until(lambda: led_to() == {"10.0.0.3"})
 
 
 @on_one_machine
-async def test_what_managers_take_out_stays_out_though_it_still_answers(bed: Bed) -> None:
-    bed.neighbours.set_keys(RING)
-    neighbour(bed, 2).put_all([answering("a")])
-    neighbour(bed, 3).put_all([answering("b")])
-    await bed.start_manager()
-    bed.manager.assign(BALANCER)
-    bed.start_agent()
-    await bed.until(lambda: tasks(bed) == {"a", "b"})
+async def test_a_backend_removed_by_managers_stays_out_despite_gossip(harness: Bed) -> None:
+    harness.neighbours.set_keys(RING)
+    neighbour(harness, 2).put_all([answering("a")])
+    neighbour(harness, 3).put_all([answering("b")])
+    await harness.start_manager()
+    harness.manager.assign(BALANCER)
+    harness.start_agent()
+    await harness.until(lambda: tasks(harness) == {"a", "b"})
     fewer = ServiceEndpoints()
     fewer.CopyFrom(BALANCER)
     del fewer.frontends[0].backends[1]
-    bed.manager.assign(fewer)
-    await bed.until(lambda: tasks(bed) == {"a"})
-    await bed.clock.sleep(5)
-    assert tasks(bed) == {"a"}
+    harness.manager.assign(fewer)
+    await harness.until(lambda: tasks(harness) == {"a"})
+    await harness.clock.sleep(5)
+    assert tasks(harness) == {"a"}
 
 
 @on_one_machine
-async def test_nothing_is_installed_before_a_manager_has_told_what(bed: Bed) -> None:
-    bed.neighbours.set_keys(RING)
-    neighbour(bed, 2).put_all([answering("a")])
-    bed.start_agent()
-    await bed.clock.sleep(5)
-    assert not bed.data_plane.tables, "rules of an earlier daemon would be gone"
-    await bed.start_manager()
-    await bed.until(lambda: bed.data_plane.tables)
+async def test_nothing_is_installed_before_the_first_assignments(harness: Bed) -> None:
+    harness.neighbours.set_keys(RING)
+    neighbour(harness, 2).put_all([answering("a")])
+    harness.start_agent()
+    await harness.clock.sleep(5)
+    assert not harness.data_plane.tables, "the previous daemon's rules would be lost"
+    await harness.start_manager()
+    await harness.until(lambda: harness.data_plane.tables)
 
 
 @on_one_machine
-async def test_it_is_logged_when_a_neighbour_goes_and_comes_back(bed: Bed) -> None:
-    bed.neighbours.set_keys(RING)
-    neighbour(bed, 2)
-    bed.start_agent()
+async def test_a_member_going_down_and_up_is_logged(harness: Bed) -> None:
+    harness.neighbours.set_keys(RING)
+    neighbour(harness, 2)
+    harness.start_agent()
     with capture_logs() as logs:
 
         def told() -> list[str]:
             return [one["event"] for one in logs if one.get("node") == "n2"]
 
-        bed.gossip.kill("n2", certain=False)
-        await bed.until(lambda: told() == ["neighbour_away"])
-        bed.gossip.revive("n2")
-        await bed.until(lambda: told() == ["neighbour_away", "neighbour_back"])
+        harness.gossip.kill("n2", certain=False)
+        await harness.until(lambda: told() == ["gossip_member_down"])
+        harness.gossip.revive("n2")
+        await harness.until(lambda: told() == ["gossip_member_down", "gossip_member_up"])

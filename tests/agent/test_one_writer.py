@@ -27,139 +27,139 @@ def writer(task_id, desired=TASK_STATE_RUNNING, *, source="data", slot=1, pod=Fa
     return made
 
 
-async def begin(bed, old):
-    await bed.start_manager()
-    bed.manager.assign(old)
-    bed.start_agent()
-    await bed.until_state(old.id, TASK_STATE_RUNNING)
+async def begin(harness, old):
+    await harness.start_manager()
+    harness.manager.assign(old)
+    harness.start_agent()
+    await harness.until_state(old.id, TASK_STATE_RUNNING)
 
 
-async def leave_running(bed, old):
-    await bed.runtime.prepare(old, Dependencies({}, {}, {}))
-    await bed.runtime.start(old.id)
+async def leave_running(harness, old):
+    await harness.runtime.prepare(old, Dependencies({}, {}, {}))
+    await harness.runtime.start(old.id)
 
 
-async def until_new_runs_alone(bed):
-    await bed.until(lambda: "new" in bed.runtime.running())
-    assert bed.runtime.running() == {"new"}
-    await bed.clock.sleep(5)
-    assert bed.runtime.running() == {"new"}
-    assert bed.manager.state("new") == TASK_STATE_RUNNING
-    assert "waiting" not in bed.manager.statuses["new"].message
+async def until_new_runs_alone(harness):
+    await harness.until(lambda: "new" in harness.runtime.running())
+    assert harness.runtime.running() == {"new"}
+    await harness.clock.sleep(5)
+    assert harness.runtime.running() == {"new"}
+    assert harness.manager.state("new") == TASK_STATE_RUNNING
+    assert "waiting" not in harness.manager.statuses["new"].message
 
 
 @pytest.mark.parametrize("pod", [False, True], ids=["task", "pod"])
 @pytest.mark.parametrize("slot", [0, 1], ids=["global", "replicated"])
 @pytest.mark.parametrize(("source", "kind"), [("data", "volume"), ("/srv/db", "host path")])
 def test_a_replacement_waits_and_reports_why(source, kind, slot, pod):
-    async def scenario(bed):
+    async def scenario(harness):
         same = {"source": source, "slot": slot, "pod": pod}
-        await begin(bed, writer("old", **same))
-        bed.manager.assign(writer("old", TASK_STATE_SHUTDOWN, **same), writer("new", **same))
-        await bed.clock.sleep(5)
-        status = bed.manager.statuses["new"]
+        await begin(harness, writer("old", **same))
+        harness.manager.assign(writer("old", TASK_STATE_SHUTDOWN, **same), writer("new", **same))
+        await harness.clock.sleep(5)
+        status = harness.manager.statuses["new"]
         assert status.state == TASK_STATE_READY
         assert status.message == f"waiting for task old to stop: it still uses {kind} {source}"
-        await until_new_runs_alone(bed)
+        await until_new_runs_alone(harness)
 
     on_one_machine(scenario)()
 
 
 @pytest.mark.parametrize("different", [{"source": "other"}, {"slot": 2}])
 def test_other_data_or_another_slot_is_not_waited_for(different):
-    async def scenario(bed):
-        await begin(bed, writer("old"))
-        bed.manager.assign(writer("old", TASK_STATE_SHUTDOWN), writer("new", **different))
-        await bed.clock.sleep(1)
-        assert bed.runtime.running() == {"old", "new"}
+    async def scenario(harness):
+        await begin(harness, writer("old"))
+        harness.manager.assign(writer("old", TASK_STATE_SHUTDOWN), writer("new", **different))
+        await harness.clock.sleep(1)
+        assert harness.runtime.running() == {"old", "new"}
 
     on_one_machine(scenario)()
 
 
 @on_one_machine
-async def test_start_first_runs_both(bed):
-    await begin(bed, writer("old"))
-    bed.manager.assign(writer("new"))
-    await bed.until_state("new", TASK_STATE_RUNNING)
-    assert bed.runtime.running() == {"old", "new"}
+async def test_start_first_runs_both(harness):
+    await begin(harness, writer("old"))
+    harness.manager.assign(writer("new"))
+    await harness.until_state("new", TASK_STATE_RUNNING)
+    assert harness.runtime.running() == {"old", "new"}
 
 
 @pytest.mark.parametrize("pod", [False, True], ids=["task", "pod"])
 def test_a_container_that_is_still_starting_is_waited_for(pod):
-    async def scenario(bed):
-        await bed.start_manager()
-        bed.manager.assign(writer("old", start_s="3", pod=pod))
-        bed.start_agent()
-        await bed.until_state("old", TASK_STATE_READY)
+    async def scenario(harness):
+        await harness.start_manager()
+        harness.manager.assign(writer("old", start_s="3", pod=pod))
+        harness.start_agent()
+        await harness.until_state("old", TASK_STATE_READY)
         stopped = writer("old", TASK_STATE_SHUTDOWN, start_s="3", pod=pod)
-        bed.manager.assign(stopped, writer("new", pod=pod))
-        await bed.until(bed.runtime.running)
-        assert bed.runtime.running() == {"old"}
-        await until_new_runs_alone(bed)
+        harness.manager.assign(stopped, writer("new", pod=pod))
+        await harness.until(harness.runtime.running)
+        assert harness.runtime.running() == {"old"}
+        await until_new_runs_alone(harness)
 
     on_one_machine(scenario)()
 
 
 @on_one_machine
-async def test_a_task_that_was_deleted_while_the_daemon_was_down_is_waited_for(bed):
-    await begin(bed, writer("old"))
-    await bed.stop_agent()
-    bed.manager.forget_silently("tasks", "old")
-    bed.manager.assign(writer("new"))
-    bed.start_agent()
-    await until_new_runs_alone(bed)
+async def test_a_task_that_was_deleted_while_the_daemon_was_down_is_waited_for(harness):
+    await begin(harness, writer("old"))
+    await harness.stop_agent()
+    harness.manager.forget_silently("tasks", "old")
+    harness.manager.assign(writer("new"))
+    harness.start_agent()
+    await until_new_runs_alone(harness)
 
 
 @on_one_machine
-async def test_a_container_without_any_task_record_is_waited_for(bed):
-    await leave_running(bed, writer("old"))
-    await bed.start_manager()
-    bed.manager.assign(writer("new"))
-    bed.start_agent()
-    await until_new_runs_alone(bed)
+async def test_a_container_without_any_task_record_is_waited_for(harness):
+    await leave_running(harness, writer("old"))
+    await harness.start_manager()
+    harness.manager.assign(writer("new"))
+    harness.start_agent()
+    await until_new_runs_alone(harness)
 
 
 @on_one_machine
-async def test_desired_states_from_disk_do_not_count_as_start_first(bed):
-    await begin(bed, writer("old"))
-    bed.manager.assign(writer("new", start_after_ms=int(bed.clock.now() * 1000) + 5000))
-    await bed.until_state("new", TASK_STATE_READY)
-    await bed.stop_agent()
-    await bed.stop_manager()
-    bed.start_agent()
-    await bed.clock.sleep(20)
-    assert bed.runtime.running() == {"old"}
+async def test_desired_states_from_disk_do_not_count_as_start_first(harness):
+    await begin(harness, writer("old"))
+    harness.manager.assign(writer("new", start_after_ms=int(harness.clock.now() * 1000) + 5000))
+    await harness.until_state("new", TASK_STATE_READY)
+    await harness.stop_agent()
+    await harness.stop_manager()
+    harness.start_agent()
+    await harness.clock.sleep(20)
+    assert harness.runtime.running() == {"old"}
 
 
 @on_one_machine
-async def test_a_container_of_a_previous_node_id_is_waited_for_with_a_remedy(bed):
+async def test_a_container_of_a_previous_node_id_is_waited_for_with_a_remedy(harness):
     old = writer("old")
     old.node_id = "n0"
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.clock.sleep(1)  # after the sweep: the fake runtime does not filter by node
-    await leave_running(bed, old)
-    bed.manager.assign(writer("new"))
-    await bed.clock.sleep(30)
-    assert "node id n0" in bed.manager.statuses["new"].message
-    assert "docker stop fake-old" in bed.manager.statuses["new"].message
-    bed.runtime.kill("old")
-    await until_new_runs_alone(bed)
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.clock.sleep(1)  # after the sweep: the fake runtime does not filter by node
+    await leave_running(harness, old)
+    harness.manager.assign(writer("new"))
+    await harness.clock.sleep(30)
+    assert "node id n0" in harness.manager.statuses["new"].message
+    assert "docker stop fake-old" in harness.manager.statuses["new"].message
+    harness.runtime.kill("old")
+    await until_new_runs_alone(harness)
 
 
 @on_one_machine
-async def test_a_live_node_that_shares_the_engine_is_not_waited_for(bed):
-    bed.neighbours.set_keys(RING)
-    neighbour(bed, 2)
+async def test_a_live_node_that_shares_the_engine_is_not_waited_for(harness):
+    harness.neighbours.set_keys(RING)
+    neighbour(harness, 2)
     other = writer("other", slot=0)
     other.node_id = "n2"
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.clock.sleep(1)
-    await leave_running(bed, other)
-    bed.manager.assign(writer("new", slot=0))
-    await bed.until_state("new", TASK_STATE_RUNNING)
-    assert bed.runtime.running() == {"other", "new"}
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.clock.sleep(1)
+    await leave_running(harness, other)
+    harness.manager.assign(writer("new", slot=0))
+    await harness.until_state("new", TASK_STATE_RUNNING)
+    assert harness.runtime.running() == {"other", "new"}
 
 
 @pytest.mark.parametrize(

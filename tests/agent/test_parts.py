@@ -42,7 +42,7 @@ def test_tasks_are_read_back_as_they_were_written() -> None:
     with_disk(body)
 
 
-def test_a_file_that_makes_no_sense_is_dropped() -> None:
+def test_a_corrupt_checkpoint_is_deleted() -> None:
     def body(disk: FaultyDisk) -> None:
         local = LocalTasks(disk, DIRECTORY, seal())
         local.load()
@@ -55,7 +55,7 @@ def test_a_file_that_makes_no_sense_is_dropped() -> None:
     with_disk(body)
 
 
-def test_a_task_s_environment_is_in_no_file() -> None:
+def test_checkpoints_are_encrypted() -> None:
     def body(disk: FaultyDisk) -> None:
         local = LocalTasks(disk, DIRECTORY, seal())
         local.load()
@@ -64,27 +64,27 @@ def test_a_task_s_environment_is_in_no_file() -> None:
         local.write(secretive)
         assert b"canary" not in disk.read(DIRECTORY / "t1.task")
         assert local.load() == [secretive]
-        assert LocalTasks(disk, DIRECTORY, seal("n2")).load() == [], "another node's are no use"
+        assert LocalTasks(disk, DIRECTORY, seal("n2")).load() == [], "another key cannot read it"
 
     with_disk(body)
 
 
 @pytest.mark.parametrize("error", [StorageFull, StorageCorrupt])
-def test_a_disk_that_does_not_let_a_node_begin_says_so(error: type[Exception]) -> None:
+def test_a_disk_error_on_load_is_a_storage_error(error: type[Exception]) -> None:
     class Broken(FaultyDisk):
         def make_dir(self, path: Path) -> None:
             raise OSError(28 if error is StorageFull else 5, "no", str(path))
 
     async def main(rng: random.Random) -> None:
         disk = Broken(rng, VirtualClock(asyncio.get_running_loop()))
-        with pytest.raises(error, match="cannot be read"):
+        with pytest.raises(error, match="cannot read this node's task checkpoints"):
             LocalTasks(disk, DIRECTORY, seal()).load()
 
     run(main, seed=1)
 
 
 async def sent_by(reporter: Reporter) -> list[TaskReport]:
-    """Return what a new session is sent at once."""
+    """Return the reports that a new session sends immediately."""
     reports: list[TaskReport] = []
 
     async def send(message: AgentMessage) -> None:
@@ -120,7 +120,7 @@ def test_only_the_newest_report_of_a_task_is_sent() -> None:
     in_virtual_time(body)
 
 
-def test_what_is_acknowledged_is_not_sent_to_the_next_manager() -> None:
+def test_acknowledged_reports_are_not_resent() -> None:
     async def body() -> None:
         reporter = Reporter()
         for number in range(1200):
@@ -137,7 +137,7 @@ def test_what_is_acknowledged_is_not_sent_to_the_next_manager() -> None:
     in_virtual_time(body)
 
 
-def test_managers_time_goes_on_while_the_nodes_clock_jumps() -> None:
+def test_swarm_time_ignores_local_clock_jumps() -> None:
     async def body() -> None:
         clock = VirtualClock(asyncio.get_running_loop(), skew_s=-7200.0)
         time = SwarmTime(clock)

@@ -1,4 +1,4 @@
-"""A pod's whole life, told as what its node does and what it then reports."""
+"""The pod state machine: the steps and reports over a pod's lifecycle."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def world(
     restart: ContainerRestart.ValueType = UNSAID,
     **web: Probe | Hook,
 ) -> PodWorld:
-    """Return a pod of these containers; `web` is what the first one has beside its name."""
+    """Return a pod with these containers. `web` sets fields of the first one."""
     containers = [ContainerSpec(name=name, image="i", stop_grace_s=4) for name in names or ("web",)]
     for field, value in web.items():
         getattr(containers[0], field).CopyFrom(value)
@@ -58,14 +58,14 @@ def probe(**fields: float) -> Probe:
     return Probe(exec=RUN, **fields)  # type: ignore[arg-type]
 
 
-# --- beginning
+# --- starting
 
 
 def test_init_containers_run_one_by_one_and_then_all_others_at_once() -> None:
     pod = world("web", "log", inits=("fetch", "migrate"))
     pod.settle()
     assert list(running(pod)) == ["fetch"]
-    assert (pod.state, pod.status.message) == ("starting", "init 0/2: fetch: runs")
+    assert (pod.state, pod.status.message) == ("starting", "init 0/2: fetch: running")
     pod.ends("fetch")
     assert list(running(pod)) == ["migrate"]
     pod.ends("migrate")
@@ -74,7 +74,7 @@ def test_init_containers_run_one_by_one_and_then_all_others_at_once() -> None:
     assert pod.told == ["prepare", "start fetch", "start migrate", "start web", "start log"]
 
 
-def test_a_pod_tells_which_digests_its_images_meant() -> None:
+def test_a_pod_reports_its_image_digests() -> None:
     pod = world("web", "log", inits=("fetch",))
     pod.task.spec.containers[1].image = "log:1"
     pod.digests = {"i": "sha256:1", "log:1": "sha256:2", "other": "sha256:3"}
@@ -88,10 +88,10 @@ def test_an_init_container_that_fails_ends_its_task(restart: ContainerRestart.Va
     pod.settle()
     pod.ends("migrate", 3)
     assert pod.state == "failed"
-    assert pod.status.error == "init container migrate: it ended with exit code 3"
+    assert pod.status.error == "init container migrate: terminated with exit code 3"
 
 
-def test_or_is_tried_again() -> None:
+def test_a_failed_init_container_is_restarted_under_policy_always() -> None:
     pod = world(inits=("migrate",), restart=ALWAYS)
     pod.settle()
     pod.ends("migrate", 3)
@@ -100,7 +100,7 @@ def test_or_is_tried_again() -> None:
     assert (pod.state, pod.told[-1]) == ("running", "start web")
 
 
-def test_a_pod_waits_until_it_is_wanted_and_its_time_has_come() -> None:
+def test_a_pod_waits_for_its_start_time() -> None:
     pod = world("web", "log")
     pod.task.start_after_ms = pod.now_ms + 5000
     pod.settle(4)
@@ -112,19 +112,19 @@ def test_a_pod_waits_until_it_is_wanted_and_its_time_has_come() -> None:
 # --- restarts in place
 
 ENDS = {
-    "unsaid, well": (UNSAID, 0, "complete"),
-    "unsaid, badly": (UNSAID, 3, "failed"),
-    "always, well": (ALWAYS, 0, "restarted"),
-    "always, badly": (ALWAYS, 3, "restarted"),
-    "on failure, well": (ON_FAILURE, 0, "runs on"),
-    "on failure, badly": (ON_FAILURE, 3, "restarted"),
-    "never, well": (NEVER, 0, "runs on"),
-    "never, badly": (NEVER, 3, "runs on"),
+    "unset, success": (UNSAID, 0, "complete"),
+    "unset, failure": (UNSAID, 3, "failed"),
+    "always, success": (ALWAYS, 0, "restarted"),
+    "always, failure": (ALWAYS, 3, "restarted"),
+    "on failure, success": (ON_FAILURE, 0, "runs on"),
+    "on failure, failure": (ON_FAILURE, 3, "restarted"),
+    "never, success": (NEVER, 0, "runs on"),
+    "never, failure": (NEVER, 3, "runs on"),
 }
 
 
 @pytest.mark.parametrize(("restart", "code", "then"), ENDS.values(), ids=ENDS.keys())
-def test_what_one_of_two_containers_that_ends_leads_to(
+def test_the_restart_policy_decides_what_follows_an_exit(
     restart: ContainerRestart.ValueType, code: int, then: str
 ) -> None:
     pod = world("web", "log", restart=restart)
@@ -145,7 +145,7 @@ def test_what_one_of_two_containers_that_ends_leads_to(
             assert pod.of("log").exit_code == 143
 
 
-def test_restarts_come_further_apart_and_say_so() -> None:
+def test_restarts_back_off_and_report_crash_loop_back_off() -> None:
     pod = world(restart=ALWAYS)
     pod.settle()
     for restarts, delay_s in enumerate((0, 10, 20, 40, 80, 160, 300, 300), start=1):
@@ -153,8 +153,8 @@ def test_restarts_come_further_apart_and_say_so() -> None:
         if delay_s:
             assert pod.of("web").restarts == restarts - 1
             assert pod.status.message == (
-                f"CrashLoopBackOff: back-off {delay_s} s restarting web, "
-                "last ended with exit code 3"
+                f"CrashLoopBackOff: back-off {delay_s} s restarting web; "
+                "last run: terminated with exit code 3"
             )
             assert (pod.state, pod.status.unready) == ("running", True)
             pod.settle(delay_s - 1)
@@ -164,7 +164,7 @@ def test_restarts_come_further_apart_and_say_so() -> None:
     assert [back_off_s(n) for n in (0, 1, 2, 99)] == [0, 10, 20, 300]
 
 
-def test_ten_good_minutes_end_the_row_of_failures() -> None:
+def test_running_for_ten_minutes_resets_the_back_off() -> None:
     pod = world(restart=ALWAYS)
     pod.settle()
     for _ in range(3):
@@ -175,7 +175,7 @@ def test_ten_good_minutes_end_the_row_of_failures() -> None:
     assert (pod.of("web").restarts, pod.of("web").failures) == (4, 1)
 
 
-def test_an_agent_that_dies_counts_no_restart_twice_and_forgets_none() -> None:
+def test_restarts_are_counted_exactly_once_across_agent_restarts() -> None:
     pod = world(restart=ALWAYS)
     pod.settle()
     pod.ends("web", 3)
@@ -190,7 +190,7 @@ def test_an_agent_that_dies_counts_no_restart_twice_and_forgets_none() -> None:
     assert (pod.of("web").restarts, pod.told[-1]) == (2, "restart web")
 
 
-def test_a_back_off_is_not_made_longer_by_a_time_that_was_set_back() -> None:
+def test_setting_the_clock_back_does_not_extend_a_back_off() -> None:
     pod = world(restart=ALWAYS)
     pod.settle()
     pod.ends("web", 3)
@@ -203,18 +203,18 @@ def test_a_back_off_is_not_made_longer_by_a_time_that_was_set_back() -> None:
 # --- probes
 
 
-def test_a_task_runs_once_its_startup_probe_has_passed_and_only_then_are_others_asked() -> None:
+def test_the_startup_probe_gates_running_and_the_other_probes() -> None:
     pod = world(startup_probe=probe(period_s=1), liveness_probe=probe(period_s=1))
     pod.answers["web/startup"] = "refused"
     pod.settle(1)
-    assert (pod.state, pod.status.message) == ("starting", "web: it is starting")
-    assert set(pod.told) == {"prepare", "start web", "ask web startup"}
+    assert (pod.state, pod.status.message) == ("starting", "web: starting")
+    assert set(pod.told) == {"prepare", "start web", "probe web startup"}
     pod.answers.clear()
     pod.settle(1)
-    assert (pod.state, pod.told[-1]) == ("running", "ask web liveness")
-    asked = pod.told.count("ask web startup")
+    assert (pod.state, pod.told[-1]) == ("running", "probe web liveness")
+    asked = pod.told.count("probe web startup")
     pod.settle(5)
-    assert pod.told.count("ask web startup") == asked
+    assert pod.told.count("probe web startup") == asked
 
 
 def test_a_container_that_does_not_start_in_time_is_restarted() -> None:
@@ -225,7 +225,7 @@ def test_a_container_that_does_not_start_in_time_is_restarted() -> None:
     assert "stop web within 4 s" in pod.told
 
 
-def test_readiness_takes_a_task_out_of_the_routes_and_ends_nothing() -> None:
+def test_a_failing_readiness_probe_makes_a_task_unready_without_stopping_it() -> None:
     pod = world(readiness_probe=probe(period_s=1, failure_threshold=2))
     pod.settle()
     assert (pod.state, pod.status.unready) == ("running", False)
@@ -235,7 +235,7 @@ def test_readiness_takes_a_task_out_of_the_routes_and_ends_nothing() -> None:
     assert not pod.status.unready, "once is not enough"
     pod.settle(1)
     assert (pod.state, pod.status.unready) == ("running", True)
-    assert pod.status.message == "web: its readiness probe failed: HTTP status 503"
+    assert pod.status.message == "web: readiness probe failed: HTTP status 503"
     assert pod.status.readiness_since_ms == since_ms + 2000
     pod.answers.clear()
     pod.settle(1)
@@ -262,7 +262,7 @@ def test_an_agent_that_restarts_keeps_a_ready_task_ready() -> None:
 
 
 @pytest.mark.parametrize("restart", [UNSAID, ALWAYS, ON_FAILURE])
-def test_a_container_without_life_is_restarted_in_place(
+def test_a_failing_liveness_probe_restarts_the_container_in_place(
     restart: ContainerRestart.ValueType,
 ) -> None:
     pod = world("web", "log", restart=restart, liveness_probe=probe(period_s=1, grace_s=2))
@@ -275,17 +275,17 @@ def test_a_container_without_life_is_restarted_in_place(
     assert "stop web within 2 s" in pod.told
     pod.settle(3)
     assert pod.status.message == (
-        "CrashLoopBackOff: back-off 10 s restarting web, "
-        "because its liveness probe failed: no answer within 1 s"
+        "CrashLoopBackOff: back-off 10 s restarting web; "
+        "last run: liveness probe failed: no answer within 1 s"
     )
 
 
-def test_unless_it_never_is() -> None:
+def test_a_failing_liveness_probe_fails_the_task_under_policy_never() -> None:
     pod = world(restart=NEVER, liveness_probe=probe(period_s=1, failure_threshold=1))
     pod.answers["web/liveness"] = "refused"
     pod.settle(1)
     assert pod.state == "failed"
-    assert pod.status.error == "container web: its liveness probe failed: refused"
+    assert pod.status.error == "container web: liveness probe failed: refused"
 
 
 # --- hooks
@@ -294,7 +294,7 @@ def test_unless_it_never_is() -> None:
 def test_a_container_has_started_once_its_post_start_hook_has_run() -> None:
     pod = world(post_start=Hook(exec=RUN), readiness_probe=probe())
     pod.settle()
-    assert pod.told == ["prepare", "start web", "post-start web", "ask web readiness"]
+    assert pod.told == ["prepare", "start web", "post-start web", "probe web readiness"]
     pod.restart_agent()
     pod.settle()
     assert pod.told.count("post-start web") == 1
@@ -304,10 +304,10 @@ def test_a_post_start_hook_that_fails_ends_its_container() -> None:
     pod = world(restart=NEVER, post_start=Hook(exec=RUN))
     pod.answers["web/post-start"] = "exit code 2"
     pod.settle()
-    assert pod.status.error == "container web: its post-start hook failed: exit code 2"
+    assert pod.status.error == "container web: post-start hook failed: exit code 2"
 
 
-# --- its end
+# --- termination
 
 
 def test_a_pod_leaves_the_routes_and_then_all_its_containers_are_stopped() -> None:
@@ -324,7 +324,7 @@ def test_a_pod_leaves_the_routes_and_then_all_its_containers_are_stopped() -> No
     assert (pod.told[-1], pod.pod.containers) == ("remove", {})
 
 
-def test_a_pod_that_is_not_wanted_before_it_starts_lets_go_of_its_gpus() -> None:
+def test_a_pod_stopped_before_its_start_releases_its_gpus() -> None:
     pod = world("web", "log")
     pod.task.spec.containers[1].device_requests.add(count=1, capabilities=["gpu"])
     pod.task.start_after_ms = pod.now_ms + 60_000
@@ -340,8 +340,11 @@ def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
     early = Container("t1", "s", running=False, name=SANDBOX)
     pod.pod = type(pod.pod)({**pod.pod.containers, SANDBOX: early})
     pod.settle()
-    assert pod.state == "running", "it was looked at before its start"
-    for lost, error in (("log", "its container log is gone"), (SANDBOX, "its sandbox has ended")):
+    assert pod.state == "running", "the sandbox was inspected before its start"
+    for lost, error in (
+        ("log", "container log no longer exists"),
+        (SANDBOX, "the pod sandbox has exited"),
+    ):
         pod = world("web", "log")
         pod.settle()
         containers = dict(pod.pod.containers)
@@ -355,7 +358,7 @@ def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
         assert list(running(pod)) == []
 
 
-# --- what is a pod
+# --- pods and plain tasks
 
 
 def test_what_makes_a_task_a_pod() -> None:
@@ -384,7 +387,7 @@ POLICIES = st.sampled_from([UNSAID, ALWAYS, ON_FAILURE, NEVER])
 
 @given(POLICIES, st.lists(st.tuples(EVENTS, st.sampled_from(["web", "log", "fetch"])), max_size=25))
 @settings(max_examples=150, deadline=None)
-def test_no_life_goes_back_and_all_end_stopped_and_removed(
+def test_states_never_regress_and_every_pod_is_removed_in_the_end(
     restart: ContainerRestart.ValueType, life: list[tuple[str, str]]
 ) -> None:
     pod = world(

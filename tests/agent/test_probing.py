@@ -38,7 +38,7 @@ def target(port: int = 0, *, address: str = "127.0.0.1") -> Target:
 
 @asynccontextmanager
 async def answering(answer: bytes) -> AsyncIterator[tuple[int, list[bytes]]]:
-    """Serve one answer to everybody; what was asked is kept."""
+    """Send a fixed response to every client, and record the requests."""
     asked: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,7 +62,7 @@ async def ask(action: Probe | Hook, where: Target | None = None) -> str:
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("answer", "message"),
     [
         (b"HTTP/1.1 200 OK\r\n\r\nfine", ""),
         (b"HTTP/1.0 302 Found\r\n\r\n", ""),
@@ -70,13 +70,13 @@ async def ask(action: Probe | Hook, where: Target | None = None) -> str:
         (b"HTTP/1.1 503 Busy\r\n\r\n", "HTTP status 503"),
         (b"220 mail.example.org\r\n\r\n", "its answer is no HTTP"),
         (b"x" * 100_000, "its answer is no HTTP"),
-        (b"HTTP/1.1 2", "the connection broke off"),
+        (b"HTTP/1.1 2", "the connection was closed unexpectedly"),
     ],
 )
-async def test_http_passes_with_200_to_399(answer: bytes, said: str) -> None:
+async def test_http_passes_with_200_to_399(answer: bytes, message: str) -> None:
     async with answering(answer) as (port, asked):
         action = HttpAction(port=port, path="/healthz?x=1", headers={"Host": "shop", "X-A": "b"})
-        assert await ask(Probe(http_get=action)) == said
+        assert await ask(Probe(http_get=action)) == message
     (request,) = asked
     lines = request.decode().split("\r\n")
     assert lines[0] == "GET /healthz?x=1 HTTP/1.1"
@@ -84,13 +84,13 @@ async def test_http_passes_with_200_to_399(answer: bytes, said: str) -> None:
     assert sum(line.startswith("host:") for line in lines) == 1
 
 
-async def test_a_hook_may_ask_another_host() -> None:
+async def test_a_hook_can_target_another_host() -> None:
     async with answering(b"HTTP/1.1 200 OK\r\n\r\n") as (port, _):
         hook = Hook(http_get=HttpAction(port=port, host="127.0.0.1"))
         assert await ask(hook, target(address="192.0.2.1")) == ""
 
 
-async def test_a_port_is_asked_where_it_is_bound_when_a_container_has_no_address() -> None:
+async def test_the_port_binding_is_used_when_a_container_has_no_address() -> None:
     async with answering(b"") as (port, _):
         assert await ask(Probe(tcp_socket=TcpAction(port=80)), target(port, address="")) == ""
 
@@ -104,7 +104,7 @@ async def test_tcp_passes_when_it_accepts() -> None:
         assert "refused" in (await ask(refused)).lower() or await ask(refused)
 
 
-async def test_who_does_not_answer_in_time_fails() -> None:
+async def test_a_probe_fails_on_timeout() -> None:
     ended = asyncio.Event()
 
     async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -115,13 +115,13 @@ async def test_who_does_not_answer_in_time_fails() -> None:
 
     server = await asyncio.start_server(silent, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    said = await ask(Probe(http_get=HttpAction(port=port)))
+    message = await ask(Probe(http_get=HttpAction(port=port)))
     await ended.wait()
     server.close()
-    assert said == "no answer within 0.3 s"
+    assert message == "no response within 0.3 s"
 
 
-async def test_grpc_passes_when_it_says_serving() -> None:
+async def test_grpc_passes_with_status_serving() -> None:
     server = grpc.aio.server()
     servicer = health.aio.HealthServicer()  # type: ignore[attr-defined]
     health_pb2_grpc.add_HealthServicer_to_server(servicer, server)
@@ -134,7 +134,10 @@ async def test_grpc_passes_when_it_says_serving() -> None:
     await servicer.set("db", not_serving)
     try:
         assert await ask(Probe(grpc=GrpcAction(port=port))) == ""
-        assert await ask(Probe(grpc=GrpcAction(port=port, service="db"))) == "it says NOT_SERVING"
+        assert (
+            await ask(Probe(grpc=GrpcAction(port=port, service="db")))
+            == "gRPC health status NOT_SERVING"
+        )
         await servicer.set("db", serving)
         assert await ask(Probe(grpc=GrpcAction(port=port, service="db"))) == ""
         unknown = await ask(Probe(grpc=GrpcAction(port=port, service="no")))
@@ -145,10 +148,10 @@ async def test_grpc_passes_when_it_says_serving() -> None:
 
 async def test_exec_passes_with_exit_code_0() -> None:
     assert await ask(Probe(exec=ExecAction(command=["echo", "hi"]))) == ""
-    said = await ask(Probe(exec=ExecAction(command=["sh", "-c", "exit 7"])))
-    assert said == "exit code 7"
+    message = await ask(Probe(exec=ExecAction(command=["sh", "-c", "exit 7"])))
+    assert message == "exit code 7"
     assert "no program" in await ask(Probe(exec=ExecAction(command=["nothing"])))
 
 
-async def test_an_action_of_a_later_version_fails_in_words() -> None:
-    assert "does not know" in await ask(Probe())
+async def test_an_unknown_action_fails_with_a_message() -> None:
+    assert "does not support" in await ask(Probe())

@@ -1,4 +1,4 @@
-"""People see how far an image is, and managers hear of it every two seconds at most."""
+"""Image pull progress is reported to the managers, at most every two seconds."""
 
 from __future__ import annotations
 
@@ -7,31 +7,31 @@ from tests.agent.bed import Bed, on_one_machine, task
 
 
 @on_one_machine
-async def test_how_far_an_image_is_is_reported_now_and_then(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task(prepare_s="10"))
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_PREPARING)
-    before = len(bed.manager.reports)
+async def test_pull_progress_is_reported_periodically(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task(prepare_s="10"))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_PREPARING)
+    before = len(harness.manager.reports)
     said = []
     for number in range(60):
-        bed.runtime.pulling["t1"] = f"pulling {number} % of 120 MB"
-        await bed.clock.sleep(0.1)
-        said.append(bed.manager.statuses["t1"].message)
-    assert 2 <= len(bed.manager.reports) - before <= 4
+        harness.runtime.pulling["t1"] = f"pulling {number} % of 120 MB"
+        await harness.clock.sleep(0.1)
+        said.append(harness.manager.statuses["t1"].message)
+    assert 2 <= len(harness.manager.reports) - before <= 4
     assert any(words.startswith("pulling") for words in said)
-    del bed.runtime.pulling["t1"]
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    assert bed.manager.statuses["t1"].message == ""
+    del harness.runtime.pulling["t1"]
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    assert harness.manager.statuses["t1"].message == ""
 
 
 @on_one_machine
-async def test_a_pull_that_does_not_move_is_told_once(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task(prepare_s="20"))
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_PREPARING)
-    before = len(bed.manager.reports)
-    bed.runtime.pulling["t1"] = "pulling"
-    await bed.clock.sleep(15)
-    assert len(bed.manager.reports) - before == 1
+async def test_unchanged_progress_is_reported_once(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task(prepare_s="20"))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_PREPARING)
+    before = len(harness.manager.reports)
+    harness.runtime.pulling["t1"] = "pulling"
+    await harness.clock.sleep(15)
+    assert len(harness.manager.reports) - before == 1

@@ -35,214 +35,214 @@ BALANCER = ServiceEndpoints(
 
 
 @on_one_machine
-async def test_an_agent_says_who_it_is_and_that_it_lives(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.heartbeats >= 3)
-    (hello,) = bed.manager.hellos
+async def test_an_agent_sends_hello_and_heartbeats(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.heartbeats >= 3)
+    (hello,) = harness.manager.hellos
     assert (hello.address, hello.description.hostname) == ("10.0.0.1", "one")
     assert dict(hello.description.resources.generic) == {"gpu": 2}
     assert hello.description.engine == "fake"
 
 
 @on_one_machine
-async def test_a_node_without_an_engine_does_not_ask_for_tasks(bed: Bed) -> None:
-    bed.runtime.available = False
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.clock.sleep(10)
-    assert not bed.manager.hellos
-    bed.runtime.available = True
-    await bed.until(lambda: bed.manager.hellos)
+async def test_a_node_without_an_engine_opens_no_session(harness: Bed) -> None:
+    harness.runtime.available = False
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.clock.sleep(10)
+    assert not harness.manager.hellos
+    harness.runtime.available = True
+    await harness.until(lambda: harness.manager.hellos)
 
 
 @on_one_machine
-async def test_an_agent_goes_where_a_manager_sends_it(bed: Bed) -> None:
-    follower = FakeManager(bed.clock)
+async def test_an_agent_follows_a_redirect_to_the_leader(harness: Bed) -> None:
+    follower = FakeManager(harness.clock)
     follower.refusal = NotLeader.ask("m2:4243")
-    await bed.start_manager("m1", follower)
-    await bed.start_manager("m2")
-    began = bed.clock.monotonic()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.hellos)
-    assert bed.clock.monotonic() - began < 1.0
+    await harness.start_manager("m1", follower)
+    await harness.start_manager("m2")
+    began = harness.clock.monotonic()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.hellos)
+    assert harness.clock.monotonic() - began < 1.0
 
 
 @on_one_machine
-async def test_an_agent_tries_every_manager_it_knows(bed: Bed) -> None:
-    bed.known_managers = ["m2:4243", "m1:4243"]
-    await bed.start_manager("m1")
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.hellos)
+async def test_an_agent_tries_every_manager_it_knows(harness: Bed) -> None:
+    harness.known_managers = ["m2:4243", "m1:4243"]
+    await harness.start_manager("m1")
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.hellos)
 
 
 @on_one_machine
-async def test_tasks_and_routes_outlive_all_managers(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task(exit_after_s="20"), task("t2"), BALANCER)
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    await bed.stop_manager()
-    await bed.clock.sleep(30)
-    assert bed.runtime.running() == {"t2"}
-    assert bed.data_plane.reachable(8080) == (Endpoint("10.0.0.2", 32768, "t9"),)
-    await bed.start_manager()
-    await bed.until_state("t1", TASK_STATE_COMPLETE)
+async def test_tasks_and_routes_outlive_all_managers(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task(exit_after_s="20"), task("t2"), BALANCER)
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    await harness.stop_manager()
+    await harness.clock.sleep(30)
+    assert harness.runtime.running() == {"t2"}
+    assert harness.data_plane.reachable(8080) == (Endpoint("10.0.0.2", 32768, "t9"),)
+    await harness.start_manager()
+    await harness.until_state("t1", TASK_STATE_COMPLETE)
 
 
 @on_one_machine
-async def test_routes_follow_the_balancers(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.hellos)
-    bed.manager.assign(BALANCER)
-    await bed.until(lambda: bed.data_plane.reachable(8080))
-    bed.manager.take_away("service_endpoints", "s1")
-    await bed.until(lambda: not bed.data_plane.reachable(8080))
+async def test_routes_follow_the_balancers(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.hellos)
+    harness.manager.assign(BALANCER)
+    await harness.until(lambda: harness.data_plane.reachable(8080))
+    harness.manager.take_away("service_endpoints", "s1")
+    await harness.until(lambda: not harness.data_plane.reachable(8080))
 
 
 @on_one_machine
-async def test_a_port_that_is_taken_is_tried_again(bed: Bed) -> None:
-    bed.data_plane.taken["tcp", 8080] = "somebody listens there"
-    await bed.start_manager()
-    bed.manager.assign(BALANCER)
-    bed.start_agent()
-    await bed.until(lambda: bed.data_plane.tables)
-    del bed.data_plane.taken["tcp", 8080]
-    installed = len(bed.data_plane.tables)
-    await bed.until(lambda: len(bed.data_plane.tables) > installed)
-    assert bed.data_plane.reachable(8080)
-    await bed.clock.sleep(30)
-    assert len(bed.data_plane.tables) == installed + 1
+async def test_a_port_that_is_taken_is_tried_again(harness: Bed) -> None:
+    harness.data_plane.taken["tcp", 8080] = "address in use"
+    await harness.start_manager()
+    harness.manager.assign(BALANCER)
+    harness.start_agent()
+    await harness.until(lambda: harness.data_plane.tables)
+    del harness.data_plane.taken["tcp", 8080]
+    installed = len(harness.data_plane.tables)
+    await harness.until(lambda: len(harness.data_plane.tables) > installed)
+    assert harness.data_plane.reachable(8080)
+    await harness.clock.sleep(30)
+    assert len(harness.data_plane.tables) == installed + 1
 
 
 @on_one_machine
-async def test_managers_are_told_of_ports_that_are_taken_once_in_each_session(bed: Bed) -> None:
-    bed.data_plane.taken["tcp", 8080] = "somebody listens there"
-    await bed.start_manager()
-    bed.manager.assign(BALANCER)
-    bed.start_agent()
-    await bed.until(lambda: [8080] in bed.manager.closed_ports)
-    await bed.stop_manager()
-    bed.manager.closed_ports.clear()
-    await bed.start_manager()
-    await bed.until(lambda: bed.manager.closed_ports)
-    del bed.data_plane.taken["tcp", 8080]
-    await bed.until(lambda: len(bed.manager.closed_ports) > 1)
-    await bed.clock.sleep(30)
-    assert bed.manager.closed_ports == [[8080], []]
+async def test_closed_ports_are_reported_once_per_session(harness: Bed) -> None:
+    harness.data_plane.taken["tcp", 8080] = "address in use"
+    await harness.start_manager()
+    harness.manager.assign(BALANCER)
+    harness.start_agent()
+    await harness.until(lambda: [8080] in harness.manager.closed_ports)
+    await harness.stop_manager()
+    harness.manager.closed_ports.clear()
+    await harness.start_manager()
+    await harness.until(lambda: harness.manager.closed_ports)
+    del harness.data_plane.taken["tcp", 8080]
+    await harness.until(lambda: len(harness.manager.closed_ports) > 1)
+    await harness.clock.sleep(30)
+    assert harness.manager.closed_ports == [[8080], []]
 
 
 @on_one_machine
-async def test_a_report_is_sent_again_until_it_is_acknowledged(bed: Bed) -> None:
-    bed.manager.acknowledges = False
-    await bed.start_manager()
-    bed.manager.assign(task())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    await bed.stop_manager()
-    bed.manager.reports.clear()
-    bed.manager.acknowledges = True
-    await bed.start_manager()
-    await bed.until(lambda: ("t1", TASK_STATE_RUNNING) in bed.manager.reports)
+async def test_a_report_is_sent_again_until_it_is_acknowledged(harness: Bed) -> None:
+    harness.manager.acknowledges = False
+    await harness.start_manager()
+    harness.manager.assign(task())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    await harness.stop_manager()
+    harness.manager.reports.clear()
+    harness.manager.acknowledges = True
+    await harness.start_manager()
+    await harness.until(lambda: ("t1", TASK_STATE_RUNNING) in harness.manager.reports)
 
 
 @on_one_machine
-async def test_a_lost_diff_begins_the_session_anew(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task("t1"), task("t2"))
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    bed.manager.skip_a_version()
-    bed.manager.forget_silently("tasks", "t2")
-    bed.manager.assign(task("t3"))
-    await bed.until_state("t3", TASK_STATE_RUNNING)
-    await bed.until(lambda: bed.runtime.running() == {"t1", "t3"})
-    assert len(bed.manager.hellos) == 2
-    assert bed.runtime.starts["t1"] == 1
+async def test_a_lost_diff_restarts_the_session(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task("t1"), task("t2"))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    harness.manager.skip_a_version()
+    harness.manager.forget_silently("tasks", "t2")
+    harness.manager.assign(task("t3"))
+    await harness.until_state("t3", TASK_STATE_RUNNING)
+    await harness.until(lambda: harness.runtime.running() == {"t1", "t3"})
+    assert len(harness.manager.hellos) == 2
+    assert harness.runtime.starts["t1"] == 1
 
 
 @on_one_machine
-async def test_roles_and_managers_are_passed_on(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.heartbeats)
-    bed.manager.say(ManagerMessage(managers=Managers(api_addresses=["m2:4243", "m1:4243"])))
-    bed.manager.say(ManagerMessage(role=NODE_ROLE_MANAGER))
-    await bed.until(lambda: bed.told_roles)
-    assert bed.told_managers == [["m2:4243", "m1:4243"]]
-    assert bed.told_roles == [NODE_ROLE_MANAGER]
+async def test_roles_and_managers_are_passed_on(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.heartbeats)
+    harness.manager.say(ManagerMessage(managers=Managers(api_addresses=["m2:4243", "m1:4243"])))
+    harness.manager.say(ManagerMessage(role=NODE_ROLE_MANAGER))
+    await harness.until(lambda: harness.told_roles)
+    assert harness.told_managers == [["m2:4243", "m1:4243"]]
+    assert harness.told_roles == [NODE_ROLE_MANAGER]
 
 
 @on_one_machine
-async def test_lines_are_published_for_every_task_that_was_asked_for(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(
+async def test_logs_are_published_for_every_requested_task(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(
         task("t1", log="one\ntwo", log_err="oops"), task("t2", log="three"), task("t3", log="no")
     )
-    bed.start_agent()
-    await bed.until(lambda: len(bed.runtime.running()) == 3)
+    harness.start_agent()
+    await harness.until(lambda: len(harness.runtime.running()) == 3)
     options = LogOptions(tail=-1, stdout=True, stderr=True)
     request = LogRequest(id="r1", task_ids=["t1", "t2", "gone"], options=options)
-    bed.manager.say(ManagerMessage(logs=request))
-    await bed.until(lambda: bed.manager.log_requests_ended == ["r1"])
+    harness.manager.say(ManagerMessage(logs=request))
+    await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
     found: dict[str, list[bytes]] = {"t1": [], "t2": []}
-    for line in bed.manager.lines:
+    for line in harness.manager.lines:
         found[line.task_id].append(line.data)
     assert found == {"t1": [b"one", b"two", b"oops"], "t2": [b"three"]}
-    assert bed.manager.warnings == []
+    assert harness.manager.warnings == []
 
 
 @on_one_machine
-async def test_lines_that_cannot_be_read_back_are_told_of(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task("t1", log="one", unreadable="its driver gives none back"))
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
+async def test_unreadable_logs_produce_a_warning(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task("t1", log="one", unreadable="write-only log driver"))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
     options = LogOptions(tail=-1, stdout=True, stderr=True)
     request = LogRequest(id="r1", task_ids=["t1"], options=options)
-    bed.manager.say(ManagerMessage(logs=request))
-    await bed.until(lambda: bed.manager.log_requests_ended == ["r1"])
-    assert bed.manager.warnings == ["no lines of task t1: its driver gives none back"]
+    harness.manager.say(ManagerMessage(logs=request))
+    await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
+    assert harness.manager.warnings == ["cannot read the logs of task t1: write-only log driver"]
 
 
 @on_one_machine
-async def test_a_command_runs_in_a_task_with_its_input(bed: Bed) -> None:
-    bed.manager.stdin = [ExecInput(stdin=b"hello"), ExecInput(end=True)]
-    await bed.start_manager()
-    bed.manager.assign(task())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
+async def test_a_command_runs_in_a_task_with_its_input(harness: Bed) -> None:
+    harness.manager.stdin = [ExecInput(stdin=b"hello"), ExecInput(end=True)]
+    await harness.start_manager()
+    harness.manager.assign(task())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
     request = ExecRequest(id="r1", task_id="t1", argv=["cat"], stdin=True)
-    bed.manager.say(ManagerMessage(exec=request))
-    await bed.until(lambda: bed.manager.output and bed.manager.output[-1].exited)
-    assert bed.manager.output[0].request_id == "r1"
-    assert bed.manager.output[1].stdout == b"hello"
+    harness.manager.say(ManagerMessage(exec=request))
+    await harness.until(lambda: harness.manager.output and harness.manager.output[-1].exited)
+    assert harness.manager.output[0].request_id == "r1"
+    assert harness.manager.output[1].stdout == b"hello"
 
 
 @on_one_machine
-async def test_a_command_that_cannot_run_says_why(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(task())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
+async def test_a_command_that_cannot_run_returns_an_error(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(task())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
     request = ExecRequest(id="r1", task_id="t1", argv=["no-such-program"])
-    bed.manager.say(ManagerMessage(exec=request))
-    await bed.until(lambda: bed.manager.output and bed.manager.output[-1].error)
-    assert "no-such-program" in bed.manager.output[-1].error
-    assert bed.manager.heartbeats
+    harness.manager.say(ManagerMessage(exec=request))
+    await harness.until(lambda: harness.manager.output and harness.manager.output[-1].error)
+    assert "no-such-program" in harness.manager.output[-1].error
+    assert harness.manager.heartbeats
 
 
 @on_one_machine
-async def test_an_agent_measures_the_tasks_that_it_is_asked_about(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.heartbeats)
-    bed.manager.assign(task("t1"))
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    bed.manager.say(ManagerMessage(usage=UsageRequest(id="q1", task_ids=["t1", "nobody"])))
-    await bed.until(lambda: bed.manager.usages)
-    (report,) = bed.manager.usages
+async def test_an_agent_measures_the_requested_tasks(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.heartbeats)
+    harness.manager.assign(task("t1"))
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    harness.manager.say(ManagerMessage(usage=UsageRequest(id="q1", task_ids=["t1", "unknown"])))
+    await harness.until(lambda: harness.manager.usages)
+    (report,) = harness.manager.usages
     assert report.request_id == "q1"
     (usage,) = report.usages
     assert (usage.task_id, usage.memory_bytes) == ("t1", 1 << 20)
@@ -250,10 +250,10 @@ async def test_an_agent_measures_the_tasks_that_it_is_asked_about(bed: Bed) -> N
 
 
 @on_one_machine
-async def test_an_agent_leaves_a_leader_whose_protocol_versions_it_lacks(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.protocols = to_wire({**SUPPORTED, "dispatcher": VersionRange(9, 9)})
-    bed.start_agent()
-    await bed.until(lambda: len(bed.manager.hellos) >= 3)
-    assert bed.manager.heartbeats == 0
-    assert from_wire(bed.manager.hellos[0].description.protocols) == SUPPORTED
+async def test_an_agent_leaves_a_leader_whose_protocol_versions_it_lacks(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.protocols = to_wire({**SUPPORTED, "dispatcher": VersionRange(9, 9)})
+    harness.start_agent()
+    await harness.until(lambda: len(harness.manager.hellos) >= 3)
+    assert harness.manager.heartbeats == 0
+    assert from_wire(harness.manager.hellos[0].description.protocols) == SUPPORTED

@@ -1,4 +1,4 @@
-"""When a node closes its task ports, to whom, and when it sends through the tunnels."""
+"""A node firewalls its task ports, and tunnels traffic to those of other nodes."""
 
 import pytest
 
@@ -45,10 +45,10 @@ def service(*, plaintext=False, has_backend=True):
     return ServiceEndpoints(id="s", frontends=frontends, plaintext=plaintext)
 
 
-async def start(bed, *rows):
-    bed.overlay.tunnels_task_ports = True
-    other = neighbour(bed)
-    await run_on_net(bed, net(), on_net(), *rows)
+async def start(harness, *rows):
+    harness.overlay.tunnels_task_ports = True
+    other = neighbour(harness)
+    await run_on_net(harness, net(), on_net(), *rows)
     return other
 
 
@@ -64,7 +64,7 @@ async def start(bed, *rows):
         (bound(PortConfig(target=80), state=TASK_STATE_FAILED), []),
     ],
 )
-def test_only_ports_that_nobody_published_are_private(task, expected):
+def test_only_unpublished_ports_are_private(task, expected):
     assert [port.is_private for port in local_ports([task], {})] == expected
 
 
@@ -88,39 +88,39 @@ def test_a_peer_stays_ready_while_its_daemon_restarts():
 
 
 @on_one_machine
-async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(bed):
-    other = await start(bed, service())
-    await bed.clock.sleep(SYNC_S + GRACE_S + 2 * CHECK_S)
+async def test_a_member_may_connect_directly_until_it_announces_its_tunnel(harness):
+    other = await start(harness, service())
+    await harness.clock.sleep(SYNC_S + GRACE_S + 2 * CHECK_S)
     assert other.picture.endpoints[TUNNEL_ENDS, "n1"].health == GOSSIP_HEALTH_HEALTHY
-    assert (bed.overlay.task_ports.direct, bed.overlay.task_ports.peers) == ({HOST}, set())
+    assert (harness.overlay.task_ports.direct, harness.overlay.task_ports.peers) == ({HOST}, set())
     other.put_all([announcement("n2", HOST, b"key", is_ready=False)])
-    await bed.clock.sleep(1)
-    assert bed.overlay.task_ports.direct == {HOST}
+    await harness.clock.sleep(1)
+    assert harness.overlay.task_ports.direct == {HOST}
     other.put_all([announcement("n2", HOST, b"key", is_ready=True)])
-    await bed.clock.sleep(1)
-    assert bed.overlay.task_ports.direct == set()
-    assert bed.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
-    assert set(bed.overlay.task_ports.preshared) == {b"key"}
+    await harness.clock.sleep(1)
+    assert harness.overlay.task_ports.direct == set()
+    assert harness.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
+    assert set(harness.overlay.task_ports.preshared) == {b"key"}
 
 
 @on_one_machine
-async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(bed):
-    await start(bed, service(plaintext=True))
-    await bed.clock.sleep(SYNC_S + ANNOUNCEMENTS_S + 1)
-    assert bed.overlay.task_ports.remote == {PORT: False}
-    bed.manager.assign(service(has_backend=False))
-    await bed.clock.sleep(CHECK_S - 1)
-    assert bed.overlay.task_ports.remote == {PORT: False}
-    await bed.clock.sleep(2 * CHECK_S)
-    assert bed.overlay.task_ports.remote == {}
+async def test_a_backend_stays_routed_for_a_while_after_it_is_gone(harness):
+    await start(harness, service(plaintext=True))
+    await harness.clock.sleep(SYNC_S + ANNOUNCEMENTS_S + 1)
+    assert harness.overlay.task_ports.remote == {PORT: False}
+    harness.manager.assign(service(has_backend=False))
+    await harness.clock.sleep(CHECK_S - 1)
+    assert harness.overlay.task_ports.remote == {PORT: False}
+    await harness.clock.sleep(2 * CHECK_S)
+    assert harness.overlay.task_ports.remote == {}
 
 
 @on_one_machine
-async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(bed):
-    other = await start(bed)
+async def test_the_ports_of_an_unready_task_are_routed_for_port_forwarding(harness):
+    other = await start(harness)
     other.put_all(list(unready_endpoints([bound(state=TASK_STATE_STARTING)])))
-    await bed.clock.sleep(SYNC_S + 1)
-    assert bed.overlay.task_ports.remote == {PORT: True}
+    await harness.clock.sleep(SYNC_S + 1)
+    assert harness.overlay.task_ports.remote == {PORT: True}
 
 
 @pytest.mark.parametrize(("member_after_s", "announcement_after_s"), [(4, 0), (0, SYNC_S + 1)])
@@ -128,15 +128,15 @@ def test_a_starting_agent_keeps_the_tunnels_until_gossip_knows_the_backends_node
     member_after_s, announcement_after_s
 ):
     @on_one_machine
-    async def scenario(bed):
-        bed.overlay.tunnels_task_ports = True
-        await run_on_net(bed, net(), on_net(), service())
-        await bed.clock.sleep(member_after_s)
-        other = neighbour(bed)
-        await bed.clock.sleep(announcement_after_s)
-        assert bed.overlay.task_ports is None
+    async def scenario(harness):
+        harness.overlay.tunnels_task_ports = True
+        await run_on_net(harness, net(), on_net(), service())
+        await harness.clock.sleep(member_after_s)
+        other = neighbour(harness)
+        await harness.clock.sleep(announcement_after_s)
+        assert harness.overlay.task_ports is None
         other.put_all([announcement("n2", HOST, b"key", is_ready=True)])
-        await bed.clock.sleep(SYNC_S + 1)
-        assert bed.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
+        await harness.clock.sleep(SYNC_S + 1)
+        assert harness.overlay.task_ports.peers == {Peer(HOST, HOST, b"key", is_ready=True)}
 
     scenario()

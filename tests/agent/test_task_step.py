@@ -60,7 +60,7 @@ def task(desired: TaskState.ValueType = TASK_STATE_RUNNING, **fields: Any) -> Ta
 
 
 def computing() -> Task:
-    """Return a task that has asked for a GPU and is not wanted any more."""
+    """Return a task that requests a GPU and should stop."""
     row = task(TASK_STATE_SHUTDOWN)
     row.spec.containers[0].device_requests.add(count=1, capabilities=["gpu"])
     return row
@@ -82,13 +82,13 @@ def reported(found: Step) -> TaskState.ValueType:
 
 
 REPORTS: dict[str, tuple[TaskState.ValueType, Container | None, Task, TaskState.ValueType]] = {
-    "an assigned task is written down first": (
+    "an assigned task is accepted first": (
         TASK_STATE_ASSIGNED, None, task(), TASK_STATE_ACCEPTED),
-    "even when it is to stop already": (
+    "even if it should already stop": (
         TASK_STATE_ASSIGNED, None, task(TASK_STATE_SHUTDOWN), TASK_STATE_ACCEPTED),
     "an accepted one begins to be prepared": (
         TASK_STATE_ACCEPTED, None, task(), TASK_STATE_PREPARING),
-    "a container that was made is ready": (TASK_STATE_PREPARING, MADE, task(), TASK_STATE_READY),
+    "a created container is ready": (TASK_STATE_PREPARING, MADE, task(), TASK_STATE_READY),
     "one that runs without a health check is running": (
         TASK_STATE_READY, UP, task(), TASK_STATE_RUNNING),
     "one with a health check is starting first": (
@@ -101,10 +101,10 @@ REPORTS: dict[str, tuple[TaskState.ValueType, Container | None, Task, TaskState.
     "one found ended is reported as well": (
         TASK_STATE_READY, BROKEN, task(), TASK_STATE_FAILED),
     "one out of memory has failed": (TASK_STATE_RUNNING, HOGGED, task(), TASK_STATE_FAILED),
-    "one that was sick has failed, whatever its code": (
+    "one that was unhealthy has failed, whatever its code": (
         TASK_STATE_RUNNING, SICK_AND_GONE, task(), TASK_STATE_FAILED),
     "a container that is gone has failed": (TASK_STATE_RUNNING, None, task(), TASK_STATE_FAILED),
-    "one that was never started although it was has failed": (
+    "a running task with an unstarted container has failed": (
         TASK_STATE_RUNNING, MADE, task(), TASK_STATE_FAILED),
     "a stopped one is shut down": (
         TASK_STATE_RUNNING, BROKEN, task(TASK_STATE_SHUTDOWN), TASK_STATE_SHUTDOWN),
@@ -118,7 +118,7 @@ REPORTS: dict[str, tuple[TaskState.ValueType, Container | None, Task, TaskState.
 @pytest.mark.parametrize(
     ("state", "container", "wanted", "expected"), REPORTS.values(), ids=REPORTS.keys()
 )
-def test_what_is_reported(
+def test_reported_state(
     state: TaskState.ValueType,
     container: Container | None,
     wanted: Task,
@@ -128,29 +128,29 @@ def test_what_is_reported(
 
 
 STEPS: dict[str, tuple[TaskState.ValueType, Container | None, Task, Step]] = {
-    "a container is made": (TASK_STATE_PREPARING, None, task(), Prepare()),
-    "and made again when it went before it was started": (
+    "a container is created": (TASK_STATE_PREPARING, None, task(), Prepare()),
+    "and recreated if it disappeared before its start": (
         TASK_STATE_READY, None, task(), Prepare()),
     "a ready one is started": (TASK_STATE_READY, MADE, task(), Start()),
-    "not before it is wanted running": (
+    "not before its desired state is running": (
         TASK_STATE_READY, MADE, task(TASK_STATE_READY), Nothing()),
     "not before its time": (
         TASK_STATE_READY, MADE, task(start_after_ms=NOW + 500), Wait(NOW + 500)),
-    "but then": (TASK_STATE_READY, MADE, task(start_after_ms=NOW), Start()),
+    "at its start time": (TASK_STATE_READY, MADE, task(start_after_ms=NOW), Start()),
     "a running one is left alone": (TASK_STATE_RUNNING, UP, task(), AwaitExit()),
     "one that waits for its health as well": (TASK_STATE_STARTING, CHECKED, task(), AwaitExit()),
-    "one that is sick for a moment stays running": (
+    "one that fails one health check stays running": (
         TASK_STATE_RUNNING, CHECKED, task(), AwaitExit()),
-    "one that is sick for good is stopped": (
+    "an unhealthy one is stopped": (
         TASK_STATE_RUNNING, SICK, task(), Stop(4.0, "health check failed")),
-    "a job that is to be complete runs on": (
+    "a job's task keeps running": (
         TASK_STATE_RUNNING, UP, task(TASK_STATE_COMPLETE), AwaitExit()),
     "one without ports is stopped at once": (
         TASK_STATE_RUNNING, UP, task(TASK_STATE_SHUTDOWN), Stop(4.0)),
     "one with ports leaves the routes first": (
         TASK_STATE_RUNNING, UP, task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)]),
         Wait(NOW + 2000)),
-    "as long as it was told": (
+    "for its configured drain time": (
         TASK_STATE_RUNNING, UP,
         task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)], drain_s=2.5), Wait(NOW + 2500)),
     "one that was in no route does not": (
@@ -162,9 +162,9 @@ STEPS: dict[str, tuple[TaskState.ValueType, Container | None, Task, Step]] = {
     "then nothing is left": (TASK_STATE_SHUTDOWN, None, task(TASK_STATE_REMOVE), Nothing()),
     "one that never ran keeps its container, too": (
         TASK_STATE_SHUTDOWN, MADE, task(TASK_STATE_SHUTDOWN), Nothing()),
-    "but lets go of GPUs": (TASK_STATE_SHUTDOWN, MADE, computing(), Remove()),
-    "which one that ran does when it ends": (TASK_STATE_SHUTDOWN, DONE, computing(), Nothing()),
-    "one that was given up and still runs is stopped": (
+    "unless it holds GPUs": (TASK_STATE_SHUTDOWN, MADE, computing(), Remove()),
+    "an exited one with GPUs is kept": (TASK_STATE_SHUTDOWN, DONE, computing(), Nothing()),
+    "an orphaned one that still runs is stopped": (
         TASK_STATE_ORPHANED, UP, task(TASK_STATE_SHUTDOWN), Stop(4.0)),
 }  # fmt: skip
 
@@ -172,32 +172,32 @@ STEPS: dict[str, tuple[TaskState.ValueType, Container | None, Task, Step]] = {
 @pytest.mark.parametrize(
     ("state", "container", "wanted", "expected"), STEPS.values(), ids=STEPS.keys()
 )
-def test_what_is_done(
+def test_next_step(
     state: TaskState.ValueType, container: Container | None, wanted: Task, expected: Step
 ) -> None:
     assert step(state, container, wanted) == expected
 
 
-def test_a_task_drains_once_however_often_it_is_looked_at() -> None:
+def test_the_drain_deadline_counts_from_the_stop_request() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)])
     assert step(TASK_STATE_RUNNING, UP, stopping, stop_since_ms=NOW - 1999) == Wait(NOW + 1)
     assert step(TASK_STATE_RUNNING, UP, stopping, stop_since_ms=NOW - 2000) == Stop(4.0)
 
 
-def test_a_task_that_has_left_the_routes_answers_what_is_under_way_and_stops() -> None:
+def test_an_unrouted_task_finishes_requests_in_flight_and_stops() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)])
-    assert step(TASK_STATE_RUNNING, UP, stopping, left_at_ms=NOW) == Wait(NOW + 500)
-    assert step(TASK_STATE_RUNNING, UP, stopping, left_at_ms=NOW - 500) == Stop(4.0)
-    late = {"stop_since_ms": NOW - 1900, "left_at_ms": NOW}
+    assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW) == Wait(NOW + 500)
+    assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW - 500) == Stop(4.0)
+    late = {"stop_since_ms": NOW - 1900, "unrouted_at_ms": NOW}
     assert step(TASK_STATE_RUNNING, UP, stopping, **late) == Wait(NOW + 100)
     stopping.drain_s = 2.5
-    assert step(TASK_STATE_RUNNING, UP, stopping, left_at_ms=NOW - 500) == Wait(NOW + 2500)
+    assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW - 500) == Wait(NOW + 2500)
 
 
-def test_a_task_without_ports_stops_when_nobody_finds_it_by_name() -> None:
+def test_a_task_without_ports_stops_once_it_is_out_of_dns() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, addresses=[NetworkAddress(address="10.1.0.2/24")])
     assert step(TASK_STATE_RUNNING, UP, stopping) == Wait(NOW + 2000)
-    assert step(TASK_STATE_RUNNING, UP, stopping, left_at_ms=NOW) == Stop(4.0)
+    assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW) == Stop(4.0)
 
 
 def test_a_task_that_is_refused_is_rejected_before_its_start_and_failed_after() -> None:
@@ -207,21 +207,21 @@ def test_a_task_that_is_refused_is_rejected_before_its_start_and_failed_after() 
     assert reported(step(TASK_STATE_STARTING, MADE, refused="no")) == TASK_STATE_FAILED
 
 
-def test_an_engine_that_failed_is_left_alone_for_a_while() -> None:
+def test_engine_calls_wait_for_the_back_off() -> None:
     assert step(TASK_STATE_PREPARING, None, retry_at_ms=NOW + 5) == Wait(NOW + 5)
     assert step(TASK_STATE_PREPARING, None, retry_at_ms=NOW) == Prepare()
 
 
-def test_what_is_out_of_reach_is_not_gone() -> None:
-    found = step(TASK_STATE_RUNNING, None, out_of_reach=True, retry_at_ms=NOW + 5)
+def test_an_unreachable_engine_does_not_fail_the_task() -> None:
+    found = step(TASK_STATE_RUNNING, None, engine_unreachable=True, retry_at_ms=NOW + 5)
     assert found == Wait(NOW + 5)
 
 
-def test_a_task_waits_for_what_it_refers_to() -> None:
-    assert step(TASK_STATE_PREPARING, None, needs_met=False) == Nothing()
+def test_a_task_waits_for_its_dependencies() -> None:
+    assert step(TASK_STATE_PREPARING, None, has_dependencies=False) == Nothing()
 
 
-def test_a_running_task_tells_its_ports_and_when_it_began_to_run() -> None:
+def test_a_running_task_reports_its_ports_and_start_time() -> None:
     found = step(TASK_STATE_READY, Container("t1", "c1", running=True, ports=PORTS))
     assert isinstance(found, Report)
     assert tuple(found.status.ports) == PORTS
@@ -229,7 +229,7 @@ def test_a_running_task_tells_its_ports_and_when_it_began_to_run() -> None:
     assert found.status.container_id == "c1"
 
 
-def test_ports_that_changed_are_told_without_a_new_state() -> None:
+def test_changed_ports_are_reported_without_a_state_change() -> None:
     moved = Container("t1", "c1", running=True, ports=PORTS)
     status = TaskStatus(state=TASK_STATE_RUNNING, since_ms=5, started_at_ms=5)
     found = next_step(task(), Seen(status=status, container=moved), NOW)
@@ -237,13 +237,13 @@ def test_ports_that_changed_are_told_without_a_new_state() -> None:
     assert (found.status.since_ms, tuple(found.status.ports)) == (5, PORTS)
 
 
-def test_an_end_keeps_when_it_ran_and_says_how_it_ended() -> None:
+def test_an_exit_report_has_the_start_time_and_exit_code() -> None:
     status = TaskStatus(state=TASK_STATE_RUNNING, started_at_ms=7)
     found = next_step(task(), Seen(status=status, container=BROKEN), NOW)
     assert isinstance(found, Report)
     assert found.status.started_at_ms == 7
     assert (found.status.exited, found.status.exit_code) == (True, 3)
-    assert found.status.error == "it ended with exit code 3"
+    assert found.status.error == "terminated with exit code 3"
 
 
 def test_retries_grow_further_apart_up_to_a_limit() -> None:
@@ -262,7 +262,7 @@ LIVES = st.lists(st.tuples(EVENTS, DESIRES), max_size=30)
 
 
 class Engine:
-    """One container, moved by steps and by what happens to it."""
+    """Simulates one container that steps and random events act on."""
 
     def __init__(self) -> None:
         self.container: Container | None = None
@@ -295,7 +295,7 @@ def advance(engine: Engine, wanted: Task, status: TaskStatus, now_ms: int) -> Ta
 
 
 @given(LIVES)
-def test_no_life_goes_back_and_all_end_stopped_and_removed(
+def test_states_never_regress_and_every_task_is_removed_in_the_end(
     life: list[tuple[str, TaskState.ValueType]],
 ) -> None:
     engine, status = Engine(), TaskStatus(state=TASK_STATE_ASSIGNED)

@@ -1,4 +1,4 @@
-"""What an agent answers about its own node when somebody asks what fails."""
+"""The connectivity checks that an agent runs on its own node for `swarmpy net doctor`."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24", spec=NetworkSpec(
 
 
 class Answers:
-    """Implements `seams.Asking`: says what it is told to."""
+    """A `ConnectivityProber` with scripted results."""
 
-    def __init__(self, said: Mapping[str, str], named: frozenset[str] | None) -> None:
+    def __init__(self, results: Mapping[str, str], named: frozenset[str] | None) -> None:
         self.places: set[Place] = set()
-        self._said = said
+        self._said = results
         self._named = named
 
     async def call(self, place: Place, host: str, port: int) -> str:
         self.places.add(place)
         if self._said.get(host) == "away":
-            raise Unavailable("only root may ask")
+            raise Unavailable("root is required")
         return self._said.get(host, "")
 
     async def look_up(self, place: Place, server: str, port: int, name: str) -> frozenset[str]:
@@ -49,9 +49,12 @@ class Answers:
 
 
 async def tried(
-    said: Mapping[str, str], named: frozenset[str] | None = frozenset({WEB}), *, runs: bool = True
+    results: Mapping[str, str],
+    named: frozenset[str] | None = frozenset({WEB}),
+    *,
+    runs: bool = True,
 ) -> tuple[dict[str, PortProbe], list[str]]:
-    """Return purpose -> what came of it on a node with one task, and what was left out."""
+    """Run the checks on a node with one task. Return results by purpose, and skip reasons."""
     own = task(77)
     own.status.state = TASK_STATE_RUNNING
     own.spec.containers.append(ContainerSpec(image="demo:1"))
@@ -61,7 +64,7 @@ async def tried(
         await runtime.start(own.id)
     names = Names(FakeNameServer(), "n1", "10.0.0.1", NETWORKS)
     names.book, names.tasks = Book([service("web", "", {"front": 200}, [11])], [own]), [own]
-    asking = Answers(said, named)
+    asking = Answers(results, named)
     trials = Trials(asking, runtime, Routes(FakeDataPlane()), names, NETWORKS, "10.0.0.1")
     found = await trials.run(ProbeRequest(), "n1")
     assert (found.from_id, found.to_id) == ("n1", "n1")
@@ -70,27 +73,27 @@ async def tried(
 
 
 @pytest.mark.parametrize(
-    ("said", "named", "errors"),
+    ("results", "named", "errors"),
     [
-        pytest.param({}, {WEB}, {"names": "", "virtual": ""}, id="all is well"),
+        pytest.param({}, {WEB}, {"names": "", "virtual": ""}, id="no errors"),
         pytest.param({WEB: REFUSED}, {WEB}, {"names": "", "virtual": ""}, id="a task refuses"),
-        pytest.param({WEB: NO_ANSWER}, {WEB}, {"names": "", "virtual": NO_ANSWER}, id="silence"),
-        pytest.param({}, None, {"names": NO_ANSWER, "virtual": ""}, id="no names"),
+        pytest.param({WEB: NO_ANSWER}, {WEB}, {"names": "", "virtual": NO_ANSWER}, id="timeout"),
+        pytest.param({}, None, {"names": NO_ANSWER, "virtual": ""}, id="DNS timeout"),
         pytest.param(
             {},
             {"192.0.2.1"},
             {
-                "names": "web.default.svc.cluster.local is 192.0.2.1 there, and not 10.1.0.200",
+                "names": "web.default.svc.cluster.local resolves to 192.0.2.1, expected 10.1.0.200",
                 "virtual": "",
             },
-            id="other names",
+            id="wrong DNS answer",
         ),
     ],
 )
-async def test_what_fails_is_told_with_its_reason(
-    said: dict[str, str], named: set[str] | None, errors: dict[str, str]
+async def test_a_failed_check_reports_its_reason(
+    results: dict[str, str], named: set[str] | None, errors: dict[str, str]
 ) -> None:
-    found, left_out = await tried(said, None if named is None else frozenset(named))
+    found, left_out = await tried(results, None if named is None else frozenset(named))
     assert {purpose: one.error for purpose, one in found.items()} == errors
     assert all(one.HasField("stream_s") is not bool(one.error) for one in found.values())
     assert found["names"].address == f"{GATEWAY}:53"
@@ -98,8 +101,8 @@ async def test_what_fails_is_told_with_its_reason(
     assert not left_out
 
 
-async def test_what_cannot_be_tried_is_no_fault() -> None:
+async def test_a_check_that_cannot_run_is_skipped() -> None:
     found, left_out = await tried({WEB: "away"})
-    assert ([*found], left_out) == (["names"], ["only root may ask"])
+    assert ([*found], left_out) == (["names"], ["root is required"])
     found, left_out = await tried({}, runs=False)
-    assert (found, left_out) == ({}, ["the engine tells of no container that runs at 10.1.0.77"])
+    assert (found, left_out) == ({}, ["the engine reports no running container at 10.1.0.77"])

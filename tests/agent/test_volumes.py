@@ -1,4 +1,4 @@
-"""An agent removes the volumes that are to go, once nothing runs with them, and says so."""
+"""The agent removes marked volumes once they are unused, and reports the removal."""
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.pb.objects_pb2 import Task, Volume
@@ -20,73 +20,75 @@ def with_data() -> Task:
 
 
 @on_one_machine
-async def test_a_task_waits_for_the_volume_it_refers_to(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(with_data())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_PREPARING)
-    await bed.clock.sleep(2)
-    assert bed.manager.state("t1") == TASK_STATE_PREPARING
-    bed.manager.assign(data())
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    assert bed.runtime.prepared["t1"].volumes["data"].id == "v0"
-    assert bed.runtime.volumes == {"v0": "data-db-0"}
+async def test_a_task_waits_for_the_volume_it_refers_to(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(with_data())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_PREPARING)
+    await harness.clock.sleep(2)
+    assert harness.manager.state("t1") == TASK_STATE_PREPARING
+    harness.manager.assign(data())
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    assert harness.runtime.prepared["t1"].volumes["data"].id == "v0"
+    assert harness.runtime.volumes == {"v0": "data-db-0"}
 
 
 @on_one_machine
-async def test_a_volume_goes_once_nothing_runs_with_it_and_managers_hear_of_it(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(data(), with_data())
-    bed.start_agent()
-    await bed.until_state("t1", TASK_STATE_RUNNING)
-    bed.manager.assign(data(removing=True))
-    await bed.clock.sleep(5)
-    assert bed.runtime.volumes == {"v0": "data-db-0"}
-    assert bed.manager.volumes_removed == []
+async def test_a_marked_volume_is_removed_once_unused_and_reported(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.manager.assign(data(), with_data())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    harness.manager.assign(data(removing=True))
+    await harness.clock.sleep(5)
+    assert harness.runtime.volumes == {"v0": "data-db-0"}
+    assert harness.manager.volumes_removed == []
     stopped = with_data()
     stopped.desired_state = TASK_STATE_SHUTDOWN
-    bed.manager.assign(stopped)
-    await bed.until(lambda: bed.manager.volumes_removed)
-    assert bed.runtime.volumes == {}
-    assert bed.manager.volumes_removed == [["v0"]]
+    harness.manager.assign(stopped)
+    await harness.until(lambda: harness.manager.volumes_removed)
+    assert harness.runtime.volumes == {}
+    assert harness.manager.volumes_removed == [["v0"]]
 
 
 @on_one_machine
-async def test_a_node_that_was_away_removes_it_when_it_is_back_and_says_so_again(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.manager.assign(data(removing=True))
-    bed.runtime.volumes["v0"] = "data-db-0"
-    bed.start_agent()
-    await bed.until(lambda: bed.manager.volumes_removed)
-    assert bed.runtime.volumes == {}
-    await bed.stop_manager()
-    await bed.start_manager()
-    await bed.until(lambda: len(bed.manager.volumes_removed) == 2)
+async def test_a_returning_node_removes_the_volume_and_reports_it_in_each_session(
+    harness: Bed,
+) -> None:
+    await harness.start_manager()
+    harness.manager.assign(data(removing=True))
+    harness.runtime.volumes["v0"] = "data-db-0"
+    harness.start_agent()
+    await harness.until(lambda: harness.manager.volumes_removed)
+    assert harness.runtime.volumes == {}
+    await harness.stop_manager()
+    await harness.start_manager()
+    await harness.until(lambda: len(harness.manager.volumes_removed) == 2)
 
 
 @on_one_machine
-async def test_nothing_is_removed_that_managers_merely_do_not_name(bed: Bed) -> None:
-    await bed.start_manager()
-    bed.runtime.volumes["v9"] = "data-of-somebody"
-    bed.start_agent()
-    await bed.clock.sleep(10)
-    assert bed.runtime.volumes == {"v9": "data-of-somebody"}
+async def test_an_unassigned_volume_is_not_removed(harness: Bed) -> None:
+    await harness.start_manager()
+    harness.runtime.volumes["v9"] = "other-data"
+    harness.start_agent()
+    await harness.clock.sleep(10)
+    assert harness.runtime.volumes == {"v9": "other-data"}
 
 
 @on_one_machine
 async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts_it(
-    bed: Bed,
+    harness: Bed,
 ) -> None:
-    bed.runtime.volumes["v0"] = "data"
-    await bed.start_manager()
-    bed.manager.protocols = []
-    bed.start_agent()
-    await bed.clock.sleep(30)
-    assert bed.manager.inventories == [], "an older leader would end the session"
-    await bed.stop_agent()
-    bed.manager.protocols = to_wire(SUPPORTED)
-    bed.start_agent()
-    await bed.clock.sleep(30)
-    bed.runtime.volumes.clear()
-    await bed.clock.sleep(30)
-    assert bed.manager.inventories == [["v0"], []]
+    harness.runtime.volumes["v0"] = "data"
+    await harness.start_manager()
+    harness.manager.protocols = []
+    harness.start_agent()
+    await harness.clock.sleep(30)
+    assert harness.manager.inventories == [], "an older leader would end the session"
+    await harness.stop_agent()
+    harness.manager.protocols = to_wire(SUPPORTED)
+    harness.start_agent()
+    await harness.clock.sleep(30)
+    harness.runtime.volumes.clear()
+    await harness.clock.sleep(30)
+    assert harness.manager.inventories == [["v0"], []]

@@ -1,4 +1,4 @@
-"""The engine that runtime tests use, and runtimes on it that leave nothing behind."""
+"""Fixtures for the test engine, and for Docker runtimes that are cleaned up afterwards."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ IMAGE = "swarmpy/hello:1"
 
 @pytest.fixture
 def machine() -> Iterator[str]:
-    """The name of a network namespace that is a machine of its own."""
+    """The name of a network namespace that simulates a separate host."""
     with one_machine() as name:
         yield name
 
@@ -41,7 +41,7 @@ def node_id() -> str:
 
 @pytest.fixture
 async def docker_runtime(docker_host: str, tmp_path: Path) -> AsyncIterator[MakeRuntime]:
-    """Return a maker of runtimes by node id."""
+    """Return a factory that creates a runtime for a node id."""
     made: list[DockerRuntime] = []
     node_ids: list[str] = []
 

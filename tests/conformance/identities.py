@@ -1,4 +1,4 @@
-"""Certificates of one authority for a manager and a worker, for transports that check them."""
+"""Manager and worker certificates from one CA, for transports that verify them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The data planes carry traffic as `seams.DataPlane` promises, and so does the fake."""
+"""Runs the `DataPlane` conformance suite on the real data planes and the fake."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The routers answer as `seams.Ingress` promises, and so does the fake."""
+"""Runs the `Ingress` conformance suite on the router and the fake."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The fake of gossip keeps what a `Neighbours` promises."""
+"""Runs the `GossipMembership` conformance suite on the fake."""
 
 import asyncio
 import random
@@ -13,7 +13,7 @@ from swarmpy.testing.virtual_loop import run
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
-def test_fake_neighbours(promise: Promise) -> None:
+def test_fake_membership(promise: Promise) -> None:
     async def main(_rng: random.Random) -> None:
         gossip = FakeGossip(VirtualClock(asyncio.get_running_loop()))
 

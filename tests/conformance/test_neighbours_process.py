@@ -1,4 +1,4 @@
-"""Real gossip processes on loopback keep what a `Neighbours` promises."""
+"""Runs the `GossipMembership` conformance suite on real gossip processes over loopback."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(range(32)))], primary_id=1)
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
-async def test_process_neighbours(promise: Promise, tmp_path: Path) -> None:
+async def test_process_membership(promise: Promise, tmp_path: Path) -> None:
     identities = SwarmIdentities()
     addresses = {node_id: free_address() for node_id in ("n1", "n2")}
     async with asyncio.TaskGroup() as parts:

@@ -52,7 +52,7 @@ def host(of: Task, *networks: Network) -> dict[str, Any]:
     return settings
 
 
-def test_a_plain_task_is_its_image_in_the_engine_s_own_network() -> None:
+def test_a_minimal_task_uses_the_default_bridge_network() -> None:
     made = body(task())
     assert made["Image"] == "web:1"
     assert made["Entrypoint"] is None
@@ -62,7 +62,7 @@ def test_a_plain_task_is_its_image_in_the_engine_s_own_network() -> None:
     assert "NetworkingConfig" not in made
 
 
-def test_the_engine_never_restarts_what_managers_decide_about() -> None:
+def test_the_engine_restart_policy_is_disabled() -> None:
     assert host(task())["RestartPolicy"] == {"Name": "no"}
 
 
@@ -71,7 +71,7 @@ def test_arguments_stay_a_list() -> None:
     assert (made["Entrypoint"], made["Cmd"]) == (["/bin/app", "a b"], ["$HOME; rm -rf /"])
 
 
-def test_labels_say_whose_it_is_and_cannot_be_overridden() -> None:
+def test_ownership_labels_cannot_be_overridden() -> None:
     made = body(task(labels={"tier": "front", "swarmpy.node": "someone else"}))["Labels"]
     assert made == {
         "tier": "front",
@@ -92,11 +92,11 @@ def test_labels_say_whose_it_is_and_cannot_be_overridden() -> None:
     ],
     ids=["slot", "global", "without a service"],
 )
-def test_names_are_for_people(fields: dict[str, Any], name: str) -> None:
+def test_container_names(fields: dict[str, Any], name: str) -> None:
     assert container_name(Task(id="t1", **fields)) == name
 
 
-def test_ports_get_free_ones_of_the_node_s_own_address_and_those_of_the_host_their_number() -> None:
+def test_mesh_ports_are_ephemeral_and_host_ports_keep_their_number() -> None:
     wanted = task()
     wanted.ports.extend(
         [PortConfig(target=80, published=8080), PortConfig(target=53, protocol=PROTOCOL_UDP)]
@@ -143,8 +143,8 @@ def test_mounts(mount: Mount, expected: dict[str, Any]) -> None:
     assert host(task(mounts=[mount]))["Mounts"] == [expected]
 
 
-def test_the_engine_makes_the_source_of_a_bind_that_asks_for_it() -> None:
-    """Only the old form of binds does, in all versions of the engine."""
+def test_a_bind_with_create_uses_the_legacy_format() -> None:
+    """Only the legacy format creates a missing source on all engine versions."""
     mount = Mount(type=MOUNT_TYPE_BIND, source="/srv", target="/data", create=True)
     read_only = Mount(
         type=MOUNT_TYPE_BIND,
@@ -216,7 +216,7 @@ def test_the_rest_of_a_container_s_spec() -> None:
     assert settings["ExtraHosts"] == ["db:10.1.1.1"]
 
 
-def test_what_a_slot_adds_to_the_environment_gives_way_to_the_spec() -> None:
+def test_the_spec_overrides_task_level_variables() -> None:
     wanted = task(environment={"A": "spec"})
     wanted.environment.update({"A": "slot", "JOB_COMPLETION_INDEX": "3"})
     assert body(wanted)["Env"] == ["A=spec", "JOB_COMPLETION_INDEX=3"]
@@ -242,7 +242,7 @@ def test_a_task_gets_its_own_address_and_names_in_each_network() -> None:
             }
         }
     }
-    assert plan.further_networks == {
+    assert plan.extra_networks == {
         "swarmpy-net1": {
             "IPAMConfig": {"IPv4Address": "10.128.7.3"},
             "MacAddress": "02:42:0a:80:07:03",
@@ -283,7 +283,7 @@ def test_a_network_is_a_bridge_whose_gateway_no_task_can_have() -> None:
     assert made["IPAM"] == {"Config": [{"Subnet": "10.128.7.0/24", "Gateway": "10.128.7.254"}]}
 
 
-def test_an_overlay_is_made_on_the_bridge_that_is_its_end_here() -> None:
+def test_an_overlay_uses_its_existing_bridge() -> None:
     made = network_body(network(), Bridge("swb4097", 1450))
     assert made["Driver"] == "bridge"
     assert made["Options"] == {
@@ -293,9 +293,9 @@ def test_an_overlay_is_made_on_the_bridge_that_is_its_end_here() -> None:
 
 
 @pytest.mark.parametrize("count", [0, 2])
-def test_one_container_a_task(count: int) -> None:
+def test_a_plain_task_needs_exactly_one_container(count: int) -> None:
     wanted = task()
     del wanted.spec.containers[:]
     wanted.spec.containers.extend([ContainerSpec(name="a", image="a")] * count)
-    with pytest.raises(TaskRefused, match="one container a task"):
+    with pytest.raises(TaskRefused, match="exactly one container"):
         body(wanted)

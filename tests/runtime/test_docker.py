@@ -1,4 +1,4 @@
-"""What is special about docker; what all runtimes share is in tests/conformance."""
+"""Behavior specific to the Docker runtime. Shared behavior is tested in tests/conformance."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def test_a_new_runtime_adopts_what_the_old_one_started(
     assert (await new.wait(before.task_id)).code == 7
 
 
-async def test_a_missing_image_is_pulled_once_and_refused_in_the_engine_s_words(
+async def test_a_missing_image_is_pulled_once_and_reports_the_engine_error(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = [task(number=n, image="registry.invalid/no/such:1") for n in range(3)]
@@ -103,15 +103,17 @@ async def test_a_missing_image_is_pulled_once_and_refused_in_the_engine_s_words(
             *(runtime.prepare(one, NOTHING) for one in wanted), return_exceptions=True
         )
     assert {type(one) for one in refused} == {ImageMissing}
-    assert len({id(one) for one in refused}) == 1, "one pull, one answer"
+    assert len({id(one) for one in refused}) == 1, "all tasks share one pull"
     (said,) = {str(one) for one in refused}
-    assert said.startswith("no image registry.invalid/no/such:1 here, and it cannot be pulled: ")
+    assert said.startswith(
+        "no image registry.invalid/no/such:1 on this node, and the pull failed: "
+    )
     assert isinstance(refused[0], ImageMissing)
     assert "docker pull" in refused[0].remedy
     assert await runtime.containers() == []
 
 
-async def test_files_are_there_as_asked_and_go_with_the_task(
+async def test_files_have_their_mode_and_owner_and_are_removed_with_the_task(
     runtime: DockerRuntime, task: Callable[..., Task], tmp_path: Path, node_id: str
 ) -> None:
     config = FileReference(id="c", name="page", target="/etc/page", uid=12, gid=34, mode=0o640)
@@ -165,7 +167,7 @@ async def test_ports_are_bound_on_the_node_s_own_address(
     wanted.ports.add(target=9002, published=number, mode=PUBLISH_MODE_HOST)
     made = await started(runtime, wanted)
     assert [port.target for port in made.ports] == [9000, 9001, 9002]
-    assert made.ports[2].host_port == number, "a port of the host has its own number"
+    assert made.ports[2].host_port == number, "a host-mode port keeps its number"
     engine = APIClient(docker_host)
     for port in made.ports:
         (bound,) = engine.port(made.container_id, port.target)
@@ -198,7 +200,7 @@ async def test_tasks_reach_each_other_by_name_at_the_address_they_were_given(
     engine.close()
 
 
-async def test_a_network_that_is_gone_from_the_swarm_leaves_its_subnet_to_the_next(
+async def test_the_subnet_of_a_deleted_network_can_be_reused(
     runtime: DockerRuntime, task: Callable[..., Task], network: Network
 ) -> None:
     old, new = task(number=1), task(number=2)
@@ -209,7 +211,7 @@ async def test_a_network_that_is_gone_from_the_swarm_leaves_its_subnet_to_the_ne
     assert (await runtime.start(new.id)).running
 
 
-async def test_a_node_that_shares_the_engine_leaves_the_network_of_a_task_that_starts_soon(
+async def test_another_node_on_the_engine_keeps_the_network_of_a_prepared_task(
     docker_runtime: MakeRuntime, node_id: str, task: Callable[..., Task], network: Network
 ) -> None:
     one, two = docker_runtime(node_id), docker_runtime(f"{node_id}x")
@@ -234,7 +236,7 @@ async def test_a_container_waits_for_the_address_of_one_that_stops(
     assert (await starting).running
 
 
-async def test_a_network_that_was_removed_before_the_start_is_made_anew(
+async def test_a_network_removed_before_the_start_is_recreated(
     runtime: DockerRuntime, task: Callable[..., Task], network: Network, docker_host: str
 ) -> None:
     wanted = task()
@@ -262,9 +264,7 @@ async def test_a_task_may_be_in_several_networks(
     assert "inet 10.199.78.9/24" in addresses
 
 
-async def test_too_much_memory_is_told_apart(
-    runtime: DockerRuntime, task: Callable[..., Task]
-) -> None:
+async def test_an_oom_kill_is_detected(runtime: DockerRuntime, task: Callable[..., Task]) -> None:
     wanted = task("x=$(head -c 64m /dev/zero | tr '\\0' x); exit 0")
     wanted.spec.limits.CopyFrom(Resources(memory_bytes=16 << 20))
     await started(runtime, wanted)
@@ -276,11 +276,11 @@ async def test_too_much_memory_is_told_apart(
     ("fields", "message"),
     [
         ({"command": ["no-such-program"]}, "no-such-program"),
-        ({"user": "nobody-at-all"}, "nobody-at-all"),
+        ({"user": "no-such-user"}, "no-such-user"),
     ],
     ids=["program", "user"],
 )
-async def test_what_cannot_start_is_refused_in_the_engine_s_words(
+async def test_a_start_failure_reports_the_engine_error(
     runtime: DockerRuntime, task: Callable[..., Task], fields: dict[str, Any], message: str
 ) -> None:
     wanted = task(**fields)
@@ -288,12 +288,12 @@ async def test_what_cannot_start_is_refused_in_the_engine_s_words(
         await started(runtime, wanted)
 
 
-async def test_a_file_s_target_stays_in_its_tree(
+async def test_a_file_target_cannot_escape_the_task_directory(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task(configs=[FileReference(id="c", name="page", target="/a/../../../b")])
     needs = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
-    with pytest.raises(TaskRefused, match="leads out of its tree"):
+    with pytest.raises(TaskRefused, match="is outside the task's directory"):
         await runtime.prepare(wanted, needs)
 
 
@@ -307,7 +307,7 @@ async def test_terminals(runtime: DockerRuntime, task: Callable[..., Task]) -> N
     assert "/dev/pts/" in await output(runtime, wanted.id, "tty", tty=True)
 
 
-async def test_whoever_gives_up_a_preparation_finds_what_came_of_it(
+async def test_a_cancelled_prepare_leaks_no_container(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     for number in range(1, 6):
@@ -319,10 +319,10 @@ async def test_whoever_gives_up_a_preparation_finds_what_came_of_it(
     assert await runtime.containers() == []
 
 
-# --- an engine that does not answer
+# --- an unreachable engine
 
 
-async def test_an_engine_that_is_not_there(tmp_path: Path) -> None:
+async def test_a_missing_engine_is_unavailable(tmp_path: Path) -> None:
     url = f"unix://{tmp_path}/nothing.sock"
     runtime = DockerRuntime("n1", "127.0.0.1", url, tmp_path, SystemClock())
     for work in (runtime.check(), runtime.describe(), runtime.containers(), runtime.wait("t1")):
@@ -334,7 +334,7 @@ async def test_an_engine_that_is_not_there(tmp_path: Path) -> None:
 
 @asynccontextmanager
 async def engine_behind_a_cable(docker_host: str, path: Path) -> AsyncIterator[Callable[[], None]]:
-    """Serve the engine on another socket; yield what cuts every connection."""
+    """Proxy the engine on another socket, and yield a function that cuts all connections."""
     writers: set[asyncio.StreamWriter] = set()
 
     async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -363,7 +363,7 @@ async def engine_behind_a_cable(docker_host: str, path: Path) -> AsyncIterator[C
     await asyncio.sleep(0.05)
 
 
-async def test_who_waits_looks_again_when_the_events_are_back(
+async def test_waiters_inspect_again_when_the_event_stream_reconnects(
     docker_runtime: MakeRuntime,
     docker_host: str,
     node_id: str,
@@ -397,5 +397,5 @@ async def test_closing_ends_every_thread(runtime: DockerRuntime, task: Callable[
     async with asyncio.timeout(3):
         while [one.name for one in threading.enumerate() if one.name.startswith("docker-")]:
             await asyncio.sleep(0.01)
-    with pytest.raises(EngineUnavailable, match="closing"):
+    with pytest.raises(EngineUnavailable, match="shutting down"):
         await runtime.describe()

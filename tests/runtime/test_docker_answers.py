@@ -1,4 +1,4 @@
-"""How what an engine says is read: no engine is needed for it."""
+"""Parsing of engine responses. These tests need no engine."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_pieces_of_a_long_line_are_joined() -> None:
     assert (line.data, line.at_ms % 1000) == (b"one two", 123)
 
 
-def test_a_line_without_an_end_is_told_last() -> None:
+def test_a_line_without_a_newline_is_flushed_last() -> None:
     lines = Lines()
     assert list(lines.feed(False, AT + b"no newline")) == []
     assert [line.data for line in lines.rest()] == [b"no newline"]
@@ -98,16 +98,16 @@ def test_times(written: str, expected: int) -> None:
     assert milliseconds(written) == expected
 
 
-def test_what_was_never_started_has_not_ended() -> None:
+def test_an_unstarted_container_has_no_exit() -> None:
     assert container_of(inspected(StartedAt=NEVER, ExitCode=127)).exit is None
 
 
-def test_how_it_ended() -> None:
+def test_exit_code_and_oom_flag() -> None:
     ended = container_of(inspected(ExitCode=137, OOMKilled=True))
     assert ended.exit == Exit(137, oom_killed=True)
 
 
-def test_only_the_task_s_own_ports_are_told() -> None:
+def test_only_the_ports_of_the_task_are_reported() -> None:
     (port,) = container_of(inspected(Running=True, ports="80/tcp,443/tcp")).ports
     assert (port.target, port.host_port) == (80, 32768)
     assert container_of(inspected(Running=True)).ports == ()
@@ -141,7 +141,7 @@ def test_health(
     assert (seen.healthy, seen.unhealthy) == expected
 
 
-def test_what_a_failed_check_said_is_told_in_a_line() -> None:
+def test_the_last_line_of_a_failed_health_check_is_reported() -> None:
     log = [{"Output": "fine"}, {"Output": "Connecting to web:80\nwget: 404 Not Found\n"}]
     sick = health("unhealthy", 3) | {"Log": log}
     seen = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=sick))
@@ -149,7 +149,7 @@ def test_what_a_failed_check_said_is_told_in_a_line() -> None:
 
 
 @pytest.mark.parametrize("cache", ["total_inactive_file", "inactive_file"])
-def test_usage_leaves_out_what_the_kernel_can_drop(cache: str) -> None:
+def test_usage_excludes_reclaimable_cache(cache: str) -> None:
     sample = {
         "cpu_stats": {"cpu_usage": {"total_usage": 1_500_000_000}},
         "memory_stats": {"usage": 1000, "stats": {cache: 400}},
@@ -158,5 +158,5 @@ def test_usage_leaves_out_what_the_kernel_can_drop(cache: str) -> None:
     assert usage_of(sample) == Usage(cpu_seconds=1.5, memory_bytes=600, pids=3)
 
 
-def test_usage_of_what_has_just_ended_is_nothing() -> None:
+def test_an_exited_container_has_zero_usage() -> None:
     assert usage_of({"cpu_stats": {}, "memory_stats": {}, "pids_stats": {}}) == Usage(0.0, 0, 0)

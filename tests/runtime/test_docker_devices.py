@@ -1,4 +1,4 @@
-"""Devices, log drivers and ends, on a real engine."""
+"""Devices, log drivers and exit messages, on a real engine."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def task(node_id: str) -> Callable[..., Task]:
 
 
 async def end_of(runtime: DockerRuntime, wanted: Task) -> str:
-    """Return how a task ended, in words; or why it could not be started."""
+    """Run a task and return its exit message, or its start error."""
     try:
         await runtime.prepare(wanted, NOTHING)
         await runtime.start(wanted.id)
@@ -54,7 +54,7 @@ async def lines(runtime: DockerRuntime, task_id: str) -> list[bytes]:
     return [line.data async for line in runtime.logs(task_id, options)]
 
 
-async def test_a_device_of_the_node_is_there(
+async def test_a_host_device_is_available(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("sh", "-c", "test -c /dev/zero2 && echo yes", devices=["/dev/zero:/dev/zero2:r"])
@@ -67,13 +67,13 @@ async def test_a_gpu_that_the_engine_has_no_driver_for_is_refused(
 ) -> None:
     gpu = DeviceRequest(count=-1, capabilities=["gpu"])
     said = await end_of(runtime, task("true", device_requests=[gpu]))
-    assert "its node's engine has no driver" in said
+    assert "the node's engine has no driver" in said
 
 
 async def test_each_container_has_gpus_of_its_own(
     runtime: DockerRuntime, docker_host: str, node_id: str
 ) -> None:
-    """Of an engine without any the request can be seen, though it cannot be met."""
+    """An engine without GPUs cannot start the containers, but it records their requests."""
 
     def asking(task_id: str, *numbers: int) -> Task:
         containers = [
@@ -103,16 +103,16 @@ async def test_each_container_has_gpus_of_its_own(
     assert sorted(given) == ["0", "1", "2", "3", "4", "5"], "none twice, and none left out"
 
 
-async def test_lines_of_a_driver_that_cannot_be_read_back_are_told_of(
+async def test_reading_from_a_write_only_log_driver_fails(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("echo", "hello", log_driver="none")
     await end_of(runtime, wanted)
-    with pytest.raises(TaskRefused, match="its log driver takes lines and gives none back"):
+    with pytest.raises(TaskRefused, match="its log driver does not support reading"):
         await lines(runtime, wanted.id)
 
 
-async def test_options_of_the_log_driver_count(
+async def test_log_driver_options_are_applied(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("echo", "hello", log_driver="json-file", log_options={"max-size": "1m"})
@@ -127,33 +127,33 @@ HOG = "x=x; while :; do x=$x$x$x$x; done"
 
 
 @pytest.mark.parametrize(
-    ("command", "fields", "words"),
+    ("command", "fields", "message"),
     [
-        (["no-such-command"], {}, "its image has no such command: no-such-command"),
-        (["/no/such/command"], {}, "its image has no such command: /no/such/command"),
-        (["/etc"], {}, "its command is there, and cannot be executed: /etc"),
-        (["true"], {"user": "nobody-here"}, "its image has no user nobody-here"),
-        (["true"], {"working_dir": "/etc/passwd"}, "its working directory cannot be used"),
-        (["sh", "-c", "exit 127"], {}, "exit code 127: its image has no such command"),
-        (["sh", "-c", HOG], {"memory_bytes": 16 << 20}, "it used more memory than its limit"),
+        (["no-such-command"], {}, "command not found in the image: no-such-command"),
+        (["/no/such/command"], {}, "command not found in the image: /no/such/command"),
+        (["/etc"], {}, "command is not executable: /etc"),
+        (["true"], {"user": "no-such-user"}, "user no-such-user not found in the image"),
+        (["true"], {"working_dir": "/etc/passwd"}, "invalid working directory"),
+        (["sh", "-c", "exit 127"], {}, "exit code 127: command not found in the image"),
+        (["sh", "-c", HOG], {"memory_bytes": 16 << 20}, "exceeding its memory limit"),
     ],
     ids=["no command", "no path", "no program", "user", "directory", "127", "memory"],
 )
-async def test_how_a_task_ended_is_said_in_words(
+async def test_exit_messages(
     runtime: DockerRuntime,
     task: Callable[..., Task],
     command: list[str],
     fields: dict[str, Any],
-    words: str,
+    message: str,
 ) -> None:
-    assert words in await end_of(runtime, task(*command, **fields))
+    assert message in await end_of(runtime, task(*command, **fields))
 
 
-async def test_a_task_that_was_killed_says_so(
+async def test_a_killed_task_reports_sigkill(
     runtime: DockerRuntime, task: Callable[..., Task]
 ) -> None:
     wanted = task("sleep", "600")
     await runtime.prepare(wanted, NOTHING)
     await runtime.start(wanted.id)
     await runtime.stop(wanted.id, 0)
-    assert "by SIGKILL: somebody killed it" in how_it_ended(await runtime.wait(wanted.id))
+    assert "(SIGKILL): killed by another process" in how_it_ended(await runtime.wait(wanted.id))

@@ -1,4 +1,4 @@
-"""What one container or network leaves to the next, on a real engine."""
+"""Replacing a container or network that still holds a subnet or a mount, on a real engine."""
 
 import asyncio
 
@@ -82,7 +82,7 @@ async def test_a_network_of_the_user_keeps_its_subnet(docker_runtime, docker_hos
     with APIClient(docker_host) as engine:
         engine.create_network(node_id, ipam={"Config": [{"Subnet": SUBNET}]})
         try:
-            with pytest.raises(TaskRefused, match=f"another network of this engine holds {SUBNET}"):
+            with pytest.raises(TaskRefused, match=f"another Docker network uses {SUBNET}"):
                 await docker_runtime(node_id).prepare(task(node_id), on_network(node_id))
         finally:
             engine.remove_network(node_id)

@@ -1,4 +1,4 @@
-"""What a container shares with its node is what a real engine gives it."""
+"""Host options such as sysctls and ulimits take effect on a real engine."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_options_reach_the_process(runtime: DockerRuntime, node_id: str) -
     assert said == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
 
 
-async def test_a_pod_shares_what_its_namespaces_were_given(
+async def test_namespace_options_apply_to_the_whole_pod(
     runtime: DockerRuntime, node_id: str
 ) -> None:
     idle = ["sleep", "60"]

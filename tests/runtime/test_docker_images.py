@@ -1,4 +1,4 @@
-"""Images come from a real registry: by tag or digest, with or without a login, told how far."""
+"""Pulls from a real registry: by tag or digest, with or without a login, with progress."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def registry() -> Registry:
 
 @pytest.fixture
 def host(registry: Registry, docker_host: str) -> Iterator[str]:
-    """A registry that runs; nothing that was pulled from it stays."""
+    """The address of a running registry. Images pulled from it are removed afterwards."""
     with serving(registry) as address:
         yield address
     engine = APIClient(docker_host)
@@ -90,7 +90,7 @@ async def digests(runtime: DockerRuntime, task_id: str) -> dict[str, str]:
     return dict(container.image_digests)
 
 
-async def test_a_tag_is_pulled_once_and_its_digest_is_told(
+async def test_a_tag_is_pulled_once_and_its_digest_is_reported(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
     digest = registry.put("app", "1", saved)
@@ -101,7 +101,7 @@ async def test_a_tag_is_pulled_once_and_its_digest_is_told(
         assert await digests(runtime, task(image, number).id) == {image: digest}
 
 
-async def test_a_pinned_task_runs_the_digest_whatever_the_tag_means_by_now(
+async def test_a_pinned_task_runs_its_digest_after_the_tag_moves(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
     old = registry.put("app", "1", saved)
@@ -113,7 +113,7 @@ async def test_a_pinned_task_runs_the_digest_whatever_the_tag_means_by_now(
     assert await digests(runtime, task(image, 2).id) == {image: old}
 
 
-async def test_the_policy_says_when_a_registry_is_asked(
+async def test_the_pull_policy_decides_when_to_pull(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
     old = registry.put("app", "1", saved)
@@ -130,7 +130,7 @@ async def test_the_policy_says_when_a_registry_is_asked(
     assert found == [old, old, old, new]
 
 
-async def test_a_registry_that_asks_for_it_is_logged_in_to(
+async def test_a_private_registry_needs_a_login(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
     registry.login = LOGIN
@@ -141,13 +141,13 @@ async def test_a_registry_that_asks_for_it_is_logged_in_to(
     assert f"swarmpy registry login {host}" in refused.value.remedy
     with pytest.raises(ImageMissing) as refused:
         await runtime.prepare(task(image), logged_in(host, b"wrong-0815"))
-    assert "that me may have it" in refused.value.remedy
+    assert "that me has access to it" in refused.value.remedy
     assert "wrong-0815" not in str(refused.value) + refused.value.remedy
     await runtime.prepare(task(image), logged_in(host))
     assert await digests(runtime, task(image).id) == {image: digest}
 
 
-async def test_how_far_a_pull_is_is_told(
+async def test_pull_progress_is_reported(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:
     registry.put("app", "1", saved, layer=random.Random(1).randbytes(4_000_000))

@@ -217,9 +217,7 @@ async def test_each_container_has_its_own_files_and_limits(
     assert [path for path in tmp_path.rglob("*") if path.is_file()] == []
 
 
-async def test_a_process_that_ends_leaves_its_lines_for_the_next_run(
-    runtime: DockerRuntime, node_id: str
-) -> None:
+async def test_logs_are_kept_across_a_restart(runtime: DockerRuntime, node_id: str) -> None:
     task = pod(node_id, container("web", "echo run; exit 3"), container("log"))
     await up(runtime, task)
     await runtime.wait(task.id, "web")

@@ -1,4 +1,4 @@
-"""Which GPUs a container cannot have, from what the engine lists."""
+"""Which GPUs are in use, given the engine's container list."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OVER = [listed("pod", "exited", container=SANDBOX), listed("pod", "created", "1"
 
 
 @pytest.mark.parametrize(
-    ("there", "name", "expected"),
+    ("existing", "name", "expected"),
     [
         ([listed("a", "running", "0,2")], "", {"0", "2"}),
         ([listed("a", "created", "1")], "", {"1"}),
@@ -36,12 +36,12 @@ OVER = [listed("pod", "exited", container=SANDBOX), listed("pod", "created", "1"
         ([listed("mine", "created", "0", "first")], "main", set()),
     ],
     ids=[
-        *("runs", "is made", "has ended", "restarts in its pod", "pod is made", "pod is over"),
+        *("runs", "created", "has ended", "restarts in its pod", "pod created", "pod exited"),
         *("beside another", "an init container", "after an init container"),
     ],
 )
 def test_gpus_are_taken_while_their_task_lives(
-    there: list[dict[str, Any]], name: str, expected: set[str]
+    existing: list[dict[str, Any]], name: str, expected: set[str]
 ) -> None:
     spec = TaskSpec(init_containers=[ContainerSpec(name="first")])
-    assert taken(there, Task(id="mine", spec=spec), name) - {""} == expected
+    assert taken(existing, Task(id="mine", spec=spec), name) - {""} == expected

@@ -18,7 +18,7 @@ def check(**fields: float) -> HealthCheck:
         (["CMD"], None),
     ],
 )
-def test_what_is_run(test: list[str], argv: tuple[str, ...] | None) -> None:
+def test_the_check_command(test: list[str], argv: tuple[str, ...] | None) -> None:
     schedule = schedule_of(HealthCheck(test=test))
     assert (schedule.argv if schedule else None) == argv
 

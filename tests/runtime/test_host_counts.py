@@ -1,4 +1,4 @@
-"""A node says by itself how many processes and GPUs it can give away."""
+"""A node detects its process id and GPU capacity."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ def test_processes_and_gpus_are_counted(tmp_path: Path, gpus: int) -> None:
     assert host_counts(tmp_path) == {"pids": 32768, **({"gpu": 2} if gpus else {})}
 
 
-def test_this_machine_has_numbers_for_processes() -> None:
+def test_this_host_has_a_pid_limit() -> None:
     assert host_counts()["pids"] > 300

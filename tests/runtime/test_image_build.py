@@ -54,8 +54,8 @@ def test_a_step_reads_a_secret_that_the_image_does_not_keep(
     engine.close()
 
 
-def test_a_build_that_fails_says_so(engine: APIClient, tmp_path: Path) -> None:
+def test_a_failed_build_reports_its_exit_code(engine: APIClient, tmp_path: Path) -> None:
     build = ImageBuild("shop-web", True, str(tmp_path), {}, "FROM scratch\nCOPY nowhere /\n")
-    with pytest.raises(ImageMissing, match="ended with 1"):
+    with pytest.raises(ImageMissing, match="failed with exit code 1"):
         build_image(build)
     engine.close()

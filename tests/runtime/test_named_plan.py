@@ -1,4 +1,4 @@
-"""Containers ask our name server where it answers, and the engine hides none of its names."""
+"""Containers use the node's DNS server where it listens, and engine aliases do not shadow it."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def plan(wanted: Task) -> ContainerPlan:
 
 def aliases(made: ContainerPlan) -> list[list[str]]:
     first = made.body["NetworkingConfig"]["EndpointsConfig"].values()
-    return [endpoint["Aliases"] for endpoint in (*first, *made.further_networks.values())]
+    return [endpoint["Aliases"] for endpoint in (*first, *made.extra_networks.values())]
 
 
 async def test_a_network_is_served_on_its_gateway_unless_it_cannot_be() -> None:
@@ -45,14 +45,14 @@ async def test_a_network_is_served_on_its_gateway_unless_it_cannot_be() -> None:
     assert await served_on(None, NETWORKS) == {}
 
 
-def test_where_names_are_answered_the_engine_knows_no_service() -> None:
+def test_service_aliases_are_removed_where_dns_is_served() -> None:
     served = {"swarmpy-front": "10.1.0.254", "swarmpy-back": "10.2.0.254"}
     made = with_names(plan(task()), task(), served)
     assert made.body["HostConfig"]["Dns"] == ["10.1.0.254", "10.2.0.254"]
     assert aliases(made) == [[], []]
 
 
-def test_where_they_are_not_the_engine_does_what_it_can() -> None:
+def test_service_aliases_are_kept_where_dns_is_not_served() -> None:
     before = plan(task())
     assert with_names(before, task(), {}) == before
     made = with_names(before, task(), {"swarmpy-back": "10.2.0.254"})
@@ -60,13 +60,13 @@ def test_where_they_are_not_the_engine_does_what_it_can() -> None:
     assert aliases(made) == [["web", "site"], []]
 
 
-def test_a_name_that_is_the_task_s_alone_works_without_us() -> None:
+def test_the_own_names_of_a_task_stay_aliases() -> None:
     stateful = task("web-0")
     made = with_names(plan(stateful), stateful, {"swarmpy-front": "10.1.0.254"})
     assert aliases(made)[0] == ["web-0", "box"]
 
 
-def test_a_container_without_networks_asks_whom_its_engine_asks() -> None:
+def test_a_container_without_networks_keeps_the_engine_dns() -> None:
     alone = task()
     alone.ClearField("addresses")
     made = plan_container(alone, {}, [], "n1", "10.0.0.1")

@@ -1,4 +1,4 @@
-"""What is special about processes; what all runtimes share is in tests/conformance."""
+"""Behavior specific to the process runtime. Shared behavior is tested in tests/conformance."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ async def test_a_task_under_a_pod_security_standard_is_refused(runtime: ProcessR
     assert await runtime.containers() == []
 
 
-async def test_ports_are_told_in_the_environment(runtime: ProcessRuntime) -> None:
+async def test_ports_are_passed_in_the_environment(runtime: ProcessRuntime) -> None:
     wanted = shell("echo $PORT $PORT_80 $PORT_90 $SWARMPY_ADDRESS; sleep 60")
     wanted.ports.extend([PortConfig(target=80), PortConfig(target=90)])
     container = await started(runtime, wanted)
@@ -81,7 +81,7 @@ async def test_ports_are_told_in_the_environment(runtime: ProcessRuntime) -> Non
     assert shown == [f"{ports[80]} {ports[80]} {ports[90]} 127.0.0.1"]
 
 
-async def test_what_its_slot_adds_is_in_the_environment_and_what_its_spec_says_goes_before(
+async def test_the_spec_overrides_task_level_variables(
     runtime: ProcessRuntime,
 ) -> None:
     wanted = shell("echo $JOB_COMPLETION_INDEX $MINE; sleep 60")
@@ -116,7 +116,7 @@ async def test_a_task_whose_supervisor_is_killed_is_ended(
         await asyncio.sleep(0.01)
 
 
-async def test_what_a_task_leaves_behind_ends_with_it(runtime: ProcessRuntime) -> None:
+async def test_child_processes_are_killed_when_the_task_exits(runtime: ProcessRuntime) -> None:
     await started(runtime, shell("sleep 61 & echo $!; exit 0"))
     assert (await runtime.wait("t1")).code == 0
     (child,) = await lines(runtime, "t1")
@@ -125,7 +125,9 @@ async def test_what_a_task_leaves_behind_ends_with_it(runtime: ProcessRuntime) -
     )
 
 
-async def test_files_are_shown_below_one_directory(runtime: ProcessRuntime, tmp_path: Path) -> None:
+async def test_files_are_linked_below_one_directory(
+    runtime: ProcessRuntime, tmp_path: Path
+) -> None:
     wanted = shell(
         'cat "$SWARMPY_FILES/etc/page" "$SWARMPY_FILES/run/secrets/key"',
         configs=[FileReference(id="c", name="page", target="/etc/page")],
@@ -148,23 +150,25 @@ async def test_files_are_shown_below_one_directory(runtime: ProcessRuntime, tmp_
 
 
 @pytest.mark.parametrize("target", ["../../etc/passwd", "/a/../../../b"])
-async def test_a_file_s_target_stays_in_its_tree(runtime: ProcessRuntime, target: str) -> None:
+async def test_a_file_target_cannot_escape_the_task_directory(
+    runtime: ProcessRuntime, target: str
+) -> None:
     wanted = shell("true", configs=[FileReference(id="c", name="page", target=target)])
     needs = Dependencies({"c": Config(id="c", spec=ConfigSpec(data=b"x"))}, {}, {})
-    with pytest.raises(TaskRefused, match="leads out of its tree"):
+    with pytest.raises(TaskRefused, match="is outside the task's directory"):
         await runtime.prepare(wanted, needs)
 
 
 @pytest.mark.parametrize(
     ("wanted", "message"),
     [
-        (task(), "a process needs a command"),
-        (task("no-such-program"), "no program 'no-such-program'"),
-        (task("true", user="nobody-at-all"), "no user 'nobody-at-all'"),
-        (task("true", working_dir="/no/such/place"), "is not on this machine"),
+        (task(), "the process runtime needs a command"),
+        (task("no-such-program"), "program 'no-such-program' not found"),
+        (task("true", user="no-such-user"), "user 'no-such-user' does not exist"),
+        (task("true", working_dir="/no/such/place"), "does not exist on this node"),
     ],
 )
-async def test_what_cannot_start_is_refused_with_the_reason(
+async def test_an_invalid_task_is_rejected_with_the_reason(
     runtime: ProcessRuntime, wanted: Task, message: str
 ) -> None:
     await runtime.prepare(wanted, NOTHING)
@@ -172,7 +176,7 @@ async def test_what_cannot_start_is_refused_with_the_reason(
         await runtime.start("t1")
 
 
-async def test_health_changes_are_told(runtime: ProcessRuntime, tmp_path: Path) -> None:
+async def test_health_changes_are_reported(runtime: ProcessRuntime, tmp_path: Path) -> None:
     flag = tmp_path / "well"
     check = HealthCheck(test=["CMD", "test", "-e", str(flag)], interval_s=0.05, retries=2)
     await started(runtime, shell("sleep 60", health_check=check))
@@ -208,28 +212,28 @@ async def test_logs_can_be_followed_to_the_end(runtime: ProcessRuntime) -> None:
     assert await lines(runtime, "t1", tail=2) == ["3", "end"]
 
 
-async def test_a_port_of_the_host_has_its_own_number_or_the_task_is_refused(
+async def test_a_host_mode_port_keeps_its_number_or_the_task_is_rejected(
     runtime: ProcessRuntime,
 ) -> None:
     number = free_port()
     wanted = task("sleep", "60")
     wanted.ports.add(target=80, published=number, mode=PUBLISH_MODE_HOST)
     await runtime.prepare(wanted, NOTHING)
-    taken = f"port {number} of 127.0.0.1: Address already"
+    taken = f"cannot bind port {number} on 127.0.0.1: Address already"
     with socket.create_server(("127.0.0.1", number)), pytest.raises(TaskRefused, match=taken):
         await runtime.start(wanted.id)
     started = await runtime.start(wanted.id)
     assert [port.host_port for port in started.ports] == [number]
 
 
-async def test_a_port_of_sctp_needs_a_kernel_that_has_it(
+async def test_an_sctp_port_needs_kernel_support(
     runtime: ProcessRuntime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     wanted = task("sleep", "60")
     wanted.ports.add(target=132, protocol=PROTOCOL_SCTP)
     await runtime.prepare(wanted, NOTHING)
     monkeypatch.setattr(socket, "IPPROTO_SCTP", 253)  # which no kernel has
-    with pytest.raises(TaskRefused, match="port 132/sctp: this kernel has no SCTP"):
+    with pytest.raises(TaskRefused, match="port 132/sctp: the kernel does not support SCTP"):
         await runtime.start(wanted.id)
     monkeypatch.setattr(socket, "IPPROTO_SCTP", socket.IPPROTO_TCP)  # and one that each has
     [port] = (await runtime.start(wanted.id)).ports

@@ -1,4 +1,4 @@
-"""What an engine tells of layers becomes one line."""
+"""The engine's per-layer pull events are summarized in one line."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str,
 
 
 @pytest.mark.parametrize(
-    ("events", "words"),
+    ("events", "message"),
     [
-        ([], "waits for other images to be pulled"),
+        ([], "waiting for other image pulls to finish"),
         ([layer("a", "Pulling fs layer")], "pulling"),
         ([layer("a", "Downloading", 30_000_000, 120_000_000)], "pulling 25 % of 120 MB"),
         (
@@ -35,8 +35,8 @@ def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str,
         ([layer("a", "Already exists"), {"status": "Digest: sha256:1"}], "pulling"),
     ],
 )
-def test_progress(events: list[dict[str, Any]], words: str) -> None:
+def test_progress(events: list[dict[str, Any]], message: str) -> None:
     progress = PullProgress()
     for event in events:
         progress.note(event)
-    assert progress.words() == words
+    assert progress.words() == message

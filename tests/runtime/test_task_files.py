@@ -1,4 +1,4 @@
-"""Files of a task: whole, in memory, and exchanged at once."""
+"""A task's files are stored in memory and updated atomically."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ def test_a_directory_holds_a_file_for_each_key(tmp_path: Path) -> None:
     (kept,) = keep_files(LIVE, holding(a=b"1", b=b"2"), tmp_path / "t")
     assert (kept.target, shown(kept.path)) == ("/etc/app", {"a": b"1", "b": b"2"})
     assert (kept.path / "a").stat().st_mode & 0o777 == 0o640
-    assert kept.path.stat().st_mode & 0o777 == 0o755, "whoever the container runs as may enter"
+    assert kept.path.stat().st_mode & 0o777 == 0o755, "any container user can enter"
     assert (tmp_path / "t").stat().st_mode & 0o777 == 0o700
 
 
-def test_a_refresh_changes_adds_and_takes_away(tmp_path: Path) -> None:
+def test_a_refresh_changes_adds_and_removes_files(tmp_path: Path) -> None:
     (kept,) = keep_files(LIVE, holding(a=b"1", b=b"2"), tmp_path)
     refresh_files(LIVE, holding(a=b"3", c=b"4"), tmp_path)
     assert shown(kept.path) == {"a": b"3", "c": b"4"}
@@ -51,7 +51,7 @@ def test_a_refresh_to_the_same_touches_nothing(tmp_path: Path) -> None:
     assert (kept.path / "..data").readlink() == before
 
 
-def test_who_reads_meanwhile_finds_one_version_of_all_files(tmp_path: Path) -> None:
+def test_a_concurrent_reader_sees_one_version_of_all_files(tmp_path: Path) -> None:
     (kept,) = keep_files(LIVE, holding(a=b"0", b=b"0"), tmp_path)
     stop, torn = threading.Event(), []
 
@@ -75,7 +75,7 @@ def test_who_reads_meanwhile_finds_one_version_of_all_files(tmp_path: Path) -> N
     assert torn == []
 
 
-def test_what_does_not_change_in_place_is_left_as_it_is(tmp_path: Path) -> None:
+def test_a_refresh_leaves_other_files_unchanged(tmp_path: Path) -> None:
     spec = ContainerSpec(configs=[FileReference(id="c", name="app", target="/x", key="a")])
     (kept,) = keep_files(spec, holding(a=b"1"), tmp_path)
     refresh_files(spec, holding(a=b"2"), tmp_path)
@@ -88,6 +88,6 @@ def test_a_secret_is_kept_in_memory_or_not_at_all(tmp_path: Path) -> None:
     needs = Dependencies({}, {"s": Secret(id="s", spec=SecretSpec(data=b"hush"))}, {})
     if is_memory(tmp_path):
         pytest.skip("every directory here is in memory")
-    with pytest.raises(TaskRefused, match="secrets are kept in memory only"):
+    with pytest.raises(TaskRefused, match="secrets must be stored in memory"):
         keep_files(spec, needs, tmp_path / "t")
     assert not (tmp_path / "t").exists()

@@ -1,4 +1,4 @@
-"""Which devices a container is given."""
+"""Parsing and validation of device mappings and device requests."""
 
 from __future__ import annotations
 
@@ -31,20 +31,20 @@ def test_devices(text: str, device: Device) -> None:
 @pytest.mark.parametrize(
     "text", ["", "fuse", "/dev/a:b:r", "/dev/a:/b:x", "/dev/a:/b:rr", "/dev/a:/b:r:w", "/dev/a:"]
 )
-def test_what_is_no_device(text: str) -> None:
+def test_an_invalid_device_is_rejected(text: str) -> None:
     with pytest.raises(InvalidInput, match="PATH"):
         parse_device(text)
 
 
 @given(st.text(alphabet="/:rwmx", max_size=12))
-def test_whatever_is_typed_is_a_device_or_refused(text: str) -> None:
+def test_any_text_round_trips_or_is_rejected(text: str) -> None:
     with contextlib.suppress(InvalidInput):
         device = parse_device(text)
         assert parse_device(f"{device.path}:{device.path_inside}:{device.permissions}") == device
 
 
 @pytest.mark.parametrize(
-    ("request_", "said"),
+    ("request_", "message"),
     [
         (DeviceRequest(capabilities=["gpu"]), "count: or device_ids is missing"),
         (DeviceRequest(count=1, device_ids=["0"], capabilities=["gpu"]), "count: or device_ids"),
@@ -52,10 +52,10 @@ def test_whatever_is_typed_is_a_device_or_refused(text: str) -> None:
         (DeviceRequest(count=1), "capabilities: is empty"),
     ],
 )
-def test_a_request_that_asks_for_nothing_is_refused(request_: DeviceRequest, said: str) -> None:
+def test_an_invalid_device_request_is_rejected(request_: DeviceRequest, message: str) -> None:
     spec = service_spec("web")
     spec.task.containers[0].device_requests.append(request_)
-    with pytest.raises(InvalidInput, match=said):
+    with pytest.raises(InvalidInput, match=message):
         validate_service(spec)
     del spec.task.containers[0].device_requests[:]
     spec.task.containers[0].devices.append("fuse")

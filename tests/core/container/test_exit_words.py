@@ -5,29 +5,29 @@ from swarmpy.core.container.state import Exit
 
 
 @pytest.mark.parametrize(
-    ("ended", "words"),
+    ("ended", "message"),
     [
-        (Exit(0), "it ended with exit code 0"),
-        (Exit(3), "it ended with exit code 3"),
-        (Exit(127), "it ended with exit code 127: its image has no such command"),
-        (Exit(130), "it ended with exit code 130, by SIGINT"),
+        (Exit(0), "terminated with exit code 0"),
+        (Exit(3), "terminated with exit code 3"),
+        (Exit(127), "terminated with exit code 127: command not found in the image"),
+        (Exit(130), "terminated with exit code 130 (SIGINT)"),
         (
             Exit(137),
-            "it ended with exit code 137, by SIGKILL: somebody killed it, or the kernel did for "
-            "want of memory",
+            "terminated with exit code 137 (SIGKILL): killed by another process or by the OOM "
+            "killer",
         ),
-        (Exit(255), "it ended with exit code 255"),
-        (Exit(137, oom_killed=True), "it used more memory than its limit and was killed"),
-        (Exit(1, error="the machine lost power"), "the machine lost power"),
+        (Exit(255), "terminated with exit code 255"),
+        (Exit(137, oom_killed=True), "killed for exceeding its memory limit"),
+        (Exit(1, error="the host lost power"), "the host lost power"),
     ],
     ids=lambda value: str(value)[:30],
 )
-def test_an_end_is_said_in_words(ended: Exit, words: str) -> None:
-    assert how_it_ended(ended) == words
+def test_exit_messages(ended: Exit, message: str) -> None:
+    assert how_it_ended(ended) == message
 
 
-def test_who_does_not_end_when_asked_is_told_apart_from_who_was_killed() -> None:
-    assert how_it_stopped(Exit(137)) == "it did not end in its grace period and was killed"
+def test_stop_messages_distinguish_a_graceful_stop_from_a_kill() -> None:
+    assert how_it_stopped(Exit(137)) == "killed after its stop grace period expired"
     assert how_it_stopped(Exit(137, oom_killed=True)) == how_it_ended(Exit(137, oom_killed=True))
     assert how_it_stopped(Exit(1)) == how_it_ended(Exit(1))
-    assert how_it_stopped(Exit(143)) == "it ended when asked to"
+    assert how_it_stopped(Exit(143)) == "stopped gracefully"

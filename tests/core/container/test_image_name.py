@@ -1,4 +1,4 @@
-"""What the name of an image says."""
+"""Image references, registry logins and digest pinning."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ D1, D2 = "sha256:" + "1" * 64, "sha256:" + "2" * 64
         (f"r.example:5/app:1@{D1}", "r.example:5", "r.example:5/app"),
     ],
 )
-def test_an_image_is_at_a_registry(image: str, registry: str, repository: str) -> None:
+def test_registry_and_repository(image: str, registry: str, repository: str) -> None:
     assert (registry_of(image), repository_of(image)) == (registry, repository)
 
 
@@ -62,12 +62,12 @@ def test_a_pinned_image_is_run_by_its_digest(image: str, expected: str) -> None:
         ("http://r.example:5000/", "r.example:5000"),
     ],
 )
-def test_registries_are_named_as_images_name_them(typed: str, name: str) -> None:
+def test_registry_names_are_normalized(typed: str, name: str) -> None:
     assert registry_name(typed) == name
 
 
 @pytest.mark.parametrize(
-    ("request_", "said"),
+    ("request_", "message"),
     [
         (LoginRegistryRequest(registry="", username="a", password=b"b"), "registry: is ''"),
         (LoginRegistryRequest(registry="a b", username="a", password=b"b"), "HOST or HOST:PORT"),
@@ -76,57 +76,57 @@ def test_registries_are_named_as_images_name_them(typed: str, name: str) -> None
         (LoginRegistryRequest(registry="r", username="a", password=b"\xff"), "is no text"),
     ],
 )
-def test_a_login_that_cannot_be_is_refused(request_: LoginRegistryRequest, said: str) -> None:
-    with pytest.raises(InvalidInput, match=said):
+def test_an_invalid_login_is_rejected(request_: LoginRegistryRequest, message: str) -> None:
+    with pytest.raises(InvalidInput, match=message):
         validate_login(request_)
 
 
 def service(image: str = "app:1", **fields: object) -> Service:
-    row = Service(id="s", spec=service_spec("web"), spec_version=3, **fields)  # type: ignore[arg-type]
-    row.spec.task.containers[0].image = image
-    return row
+    stored = Service(id="s", spec=service_spec("web"), spec_version=3, **fields)  # type: ignore[arg-type]
+    stored.spec.task.containers[0].image = image
+    return stored
 
 
-def said(row: Service, digest: str, spec_version: int = 3) -> Task:
-    task = Task(service_id=row.id, spec_version=spec_version)
-    task.status.image_digests[row.spec.task.containers[0].image] = digest
+def reporting_task(stored: Service, digest: str, spec_version: int = 3) -> Task:
+    task = Task(service_id=stored.id, spec_version=spec_version)
+    task.status.image_digests[stored.spec.task.containers[0].image] = digest
     return task
 
 
-def test_the_first_that_says_what_a_tag_means_decides() -> None:
-    row = service()
-    pins = pins_after(row, said(row, D1))
+def test_the_first_reported_digest_is_pinned() -> None:
+    stored = service()
+    pins = pins_after(stored, reporting_task(stored, D1))
     assert pins is not None
-    row.image_pins.CopyFrom(pins)
-    assert dict(digests_for(row)) == {"app:1": D1}
-    assert pins_after(row, said(row, D2)) is None
-    assert pins_after(row, said(row, D1)) is None
+    stored.image_pins.CopyFrom(pins)
+    assert dict(digests_for(stored)) == {"app:1": D1}
+    assert pins_after(stored, reporting_task(stored, D2)) is None
+    assert pins_after(stored, reporting_task(stored, D1)) is None
 
 
 @pytest.mark.parametrize(
-    ("row", "version"),
+    ("stored", "version"),
     [(service(), 2), (service(f"app@{D1}"), 3)],
     ids=["of an older version", "a digest is pinned already"],
 )
-def test_what_pins_nothing(row: Service, version: int) -> None:
-    assert pins_after(row, said(row, D1, version)) is None
+def test_reports_that_add_no_pin(stored: Service, version: int) -> None:
+    assert pins_after(stored, reporting_task(stored, D1, version)) is None
 
 
-def test_who_wants_tags_as_they_are_gets_no_pins() -> None:
-    row = service()
-    row.spec.no_resolve_image = True
-    assert pins_after(row, said(row, D1)) is None
-    row.image_pins.spec_version = 3
-    row.image_pins.digests["app:1"] = D1
-    assert dict(digests_for(row)) == {}
+def test_no_resolve_image_disables_pins() -> None:
+    stored = service()
+    stored.spec.no_resolve_image = True
+    assert pins_after(stored, reporting_task(stored, D1)) is None
+    stored.image_pins.spec_version = 3
+    stored.image_pins.digests["app:1"] = D1
+    assert dict(digests_for(stored)) == {}
 
 
-def test_tasks_of_the_pinned_version_run_its_digest_and_those_of_the_next_ask_again() -> None:
-    row = service()
-    row.image_pins.spec_version = 3
-    row.image_pins.digests["app:1"] = D1
-    task = new_task(row, slot=1)
+def test_pins_apply_only_to_their_spec_version() -> None:
+    stored = service()
+    stored.image_pins.spec_version = 3
+    stored.image_pins.digests["app:1"] = D1
+    task = new_task(stored, slot=1)
     assert dict(task.image_digests) == {"app:1": D1}
     assert dict(successor(task).image_digests) == {"app:1": D1}
-    row.spec_version = 4
-    assert dict(new_task(row, slot=1).image_digests) == {}
+    stored.spec_version = 4
+    assert dict(new_task(stored, slot=1).image_digests) == {}

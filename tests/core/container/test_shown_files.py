@@ -1,4 +1,4 @@
-"""What a container is shown of configs and secrets."""
+"""Projection of configs and secrets into files and environment variables."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference, Mount
 CONFIGS = {
     "page": ConfigSpec(data=b"hello"),
     "app": ConfigSpec(entries={"a.conf": b"1", "b": b"two"}),
-    "told": ConfigSpec(
+    "template": ConfigSpec(
         data=b'{{.Task.Slot}} {{env "X"}} {{secret "key"}} {{config "page"}}', template=True
     ),
     "wrong": ConfigSpec(data=b'{{secret "other"}}', template=True),
@@ -44,31 +44,31 @@ def test_one_file_one_key_or_a_directory_of_keys() -> None:
     ]
 
 
-def test_what_changes_in_place_is_mounted_with_its_directory() -> None:
+def test_a_live_file_is_mounted_with_its_directory() -> None:
     live = FileReference(name="page", target="/etc/x/p", on_change=FILE_CHANGE_LIVE)
     assert shown(live) == [("/etc/x/p", b"hello", "/etc/x")]
 
 
-def test_a_template_sees_what_its_container_does() -> None:
-    said = shown(
-        FileReference(name="told", target="/t"),
+def test_a_template_can_read_the_variables_and_files_of_its_container() -> None:
+    files = shown(
+        FileReference(name="template", target="/t"),
         FileReference(name="page", target="/p"),
         secrets=[FileReference(name="key", target="/run/secrets/key")],
         environment={"X": "y"},
     )
-    assert said[0] == ("/t", b"2 y hush hello", "")
+    assert files[0] == ("/t", b"2 y hush hello", "")
 
 
 @pytest.mark.parametrize(
-    ("reference", "said"),
+    ("reference", "message"),
     [
-        (FileReference(name="gone", target="/x"), "config 'gone' did not come with the task"),
+        (FileReference(name="gone", target="/x"), "config 'gone' was not sent to the node"),
         (FileReference(name="app", target="/x", key="c"), "config 'app' has no key 'c'"),
-        (FileReference(name="wrong", target="/x"), "its container has no secret of this name"),
+        (FileReference(name="wrong", target="/x"), "has no single-file secret with that name"),
     ],
 )
-def test_what_cannot_be_shown_is_refused(reference: FileReference, said: str) -> None:
-    with pytest.raises(TaskRefused, match=said):
+def test_an_unresolvable_file_is_rejected(reference: FileReference, message: str) -> None:
+    with pytest.raises(TaskRefused, match=message):
         shown(reference)
 
 
@@ -103,23 +103,23 @@ def test_environment_comes_out_of_configs_and_secrets(
     assert dict(container.environment) == environment
 
 
-def test_what_the_spec_says_itself_stays() -> None:
+def test_explicit_variables_take_precedence() -> None:
     given = task(environment={"user": "you"}, environment_from=[source("secret", "db")])
     container = expanded(given, find, VALUES).spec.containers[0]
     assert dict(container.environment) == {"user": "you"}
 
 
 @pytest.mark.parametrize(
-    ("of", "said"),
+    ("of", "message"),
     [
-        (source("config", "app", variable="X"), "is to be one key of config 'app', which has 2"),
-        (source("config", "raw", variable="X"), "variable X is no text"),
-        (source("config", "zero", variable="X"), "variable X has a zero byte"),
-        (source("secret", "none", variable="X"), "secret 'none' did not come"),
+        (source("config", "app", variable="X"), "single value, but config 'app' has 2 keys"),
+        (source("config", "raw", variable="X"), "variable X is not valid UTF-8"),
+        (source("config", "zero", variable="X"), "variable X contains a NUL byte"),
+        (source("secret", "none", variable="X"), "secret 'none' was not sent"),
     ],
 )
-def test_what_no_environment_can_hold_is_refused(of: EnvironmentSource, said: str) -> None:
-    with pytest.raises(TaskRefused, match=said):
+def test_an_invalid_variable_source_is_rejected(of: EnvironmentSource, message: str) -> None:
+    with pytest.raises(TaskRefused, match=message):
         expanded(task(environment_from=[of]), find, VALUES)
 
 
@@ -135,7 +135,7 @@ def test_environment_host_name_and_mounts_are_templates() -> None:
     assert given.spec.containers[0].hostname == "web-{{.Task.Slot}}", "it is a copy"
 
 
-def test_variables_are_filled_in_where_they_are_meant() -> None:
+def test_variable_references_are_expanded_only_if_enabled() -> None:
     container = ContainerSpec(
         command=["run", "$(DB)"],
         environment={"DB": "$(USER)@db"},
@@ -151,12 +151,12 @@ def test_variables_are_filled_in_where_they_are_meant() -> None:
     assert task.spec.containers[0].command[1] == "$(DB)"
 
 
-def test_a_job_s_command_may_name_which_completion_it_is() -> None:
+def test_a_command_can_refer_to_the_job_completion_index() -> None:
     container = ContainerSpec(command=["sum", "$(JOB_COMPLETION_INDEX)"], expands=True)
     given = Task(spec=TaskSpec(containers=[container]), environment={"JOB_COMPLETION_INDEX": "4"})
     task = expanded(given, find, VALUES)
     assert task.spec.containers[0].command[1] == "4"
 
 
-def test_an_optional_file_that_is_not_there_is_left_out() -> None:
+def test_a_missing_optional_file_is_skipped() -> None:
     assert shown(FileReference(name="nothing", target="/n", optional=True)) == []

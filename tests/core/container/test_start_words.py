@@ -1,4 +1,4 @@
-"""What engines say when a container cannot start, in one line for people."""
+"""Engine errors at container start are reduced to a one-line cause."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ RUNC = (
 
 
 @pytest.mark.parametrize(
-    ("words", "meaning"),
+    ("message", "meaning"),
     [
         (f'{RUNC}exec: "x": executable file not found in $PATH: unknown',
-         "its image has no such command: x"),
+         "command not found in the image: x"),
         (f'{RUNC}exec: "/a/x": stat /a/x: no such file or directory: unknown',
-         "its image has no such command: /a/x"),
+         "command not found in the image: /a/x"),
         (f'{RUNC}exec: "/etc": permission denied: unknown',
-         "its command is there, and cannot be executed: /etc"),
+         "command is not executable: /etc"),
         (f'{RUNC}exec: "/etc": is a directory: unknown',
-         "its command is there, and cannot be executed: /etc"),
-        (f"{RUNC}exec /app: exec format error", "its command is for another kind of machine: /app"),
+         "command is not executable: /etc"),
+        (f"{RUNC}exec /app: exec format error", "command was built for a different platform: /app"),
         ("could not start the container: unable to find user joe: no matching entries",
-         "its image has no user joe"),
+         "user joe not found in the image"),
         ("could not create the container of web: Cannot mkdir: /etc/passwd is not a directory",
-         "its working directory cannot be used: /etc/passwd"),
+         "invalid working directory: /etc/passwd"),
         ('could not start the container: could not select device driver "" with capabilities: '
-         "[[gpu]]", 'its node\'s engine has no driver "" for the devices it asks for'),
+         "[[gpu]]", 'the node\'s engine has no driver "" for the requested devices'),
         ("could not create it: something new", "could not create it: something new"),
     ],
 )  # fmt: skip
-def test_words(words: str, meaning: str) -> None:
-    assert why_refused(words) == meaning
+def test_start_errors(message: str, meaning: str) -> None:
+    assert why_refused(message) == meaning

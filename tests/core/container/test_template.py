@@ -47,7 +47,7 @@ def test_templates(text: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("{{.Task.Nope}}", r"has \{\{.Task.Nope\}\}, expected one of .Service.ID"),
         ("{{.Service.Labels}}", "has {{.Service.Labels}}"),
@@ -58,8 +58,8 @@ def test_templates(text: str, expected: str) -> None:
         ("a {{ b", "{{ without }}"),
     ],
 )
-def test_what_is_none_of_these_is_refused(text: str, said: str) -> None:
-    with pytest.raises(InvalidInput, match=said):
+def test_what_is_none_of_these_is_refused(text: str, message: str) -> None:
+    with pytest.raises(InvalidInput, match=message):
         check_template(text, FUNCTIONS)
 
 

@@ -16,7 +16,7 @@ from swarmpy.core.container.template import expand, expand_all
         ("$(date +%s)", "$(date +%s)"),
     ],
 )
-def test_only_known_variables_are_filled_in(text: str, expected: str) -> None:
+def test_only_defined_variables_are_expanded(text: str, expected: str) -> None:
     assert expand(text, {"A": "1", "B": "2"}) == expected
 
 
@@ -30,5 +30,5 @@ def test_variables_may_refer_to_each_other_and_not_to_themselves() -> None:
     }
 
 
-def test_a_circle_ends() -> None:
+def test_circular_references_terminate() -> None:
     assert set(expand_all({"A": "$(B)", "B": "$(A)"})) == {"A", "B"}
