@@ -87,7 +87,7 @@ def _deaths_in(log: Path) -> Iterator[float]:
     """Yield when gossip knew of deaths, in the time of `now_s`."""
     since_boot_s = now_s() - time.time()
     for line in log.read_text().splitlines():
-        if "neighbour_away" in line:
+        if "gossip_member_down" in line:
             event = json.loads(line)
             told_s = datetime.fromisoformat(event["timestamp"]).timestamp()
             yield told_s - event["ago_s"] + since_boot_s

@@ -184,7 +184,7 @@ def test_liveness_restarts_in_place_and_readiness_gates_the_port_in_tended(
 
 def test_a_crash_loop_says_so_in_crashing(swarm: LocalSwarm, stack: str) -> None:
     deploy(swarm, stack, CRASHING, "--detach")
-    words = "CrashLoopBackOff: back-off 10 s restarting web, last ended with exit code 3"
+    words = "CrashLoopBackOff: back-off 10 s restarting web; last run: terminated with exit code 3"
     until(lambda: words in str(status(swarm, stack)), SOON_S, "its back-off is told")
     assert main(status(swarm, stack))["restarts"] == 1
     assert "CrashLoopBackOff" in swarm.must("service", "ps", f"{stack}_web")

@@ -159,7 +159,7 @@ def create(swarm: LocalSwarm, name: str, image: str, *argv: str) -> Done:
 
 def test_an_image_that_is_nowhere_is_named(swarm: LocalSwarm) -> None:
     done = create(swarm, "lost", "nobody/has-this:1")
-    assert_refused(done, 4, "no image nobody/has-this:1 here, and it cannot be pulled")
+    assert_refused(done, 4, "no image nobody/has-this:1 on this node, and the pull failed")
     swarm.must("service", "rm", "lost")
 
 
@@ -260,7 +260,7 @@ def test_a_machine_without_docker_says_so_and_stays_as_it_was(tmp_path: Path) ->
         "init", "--state-dir", str(state_dir), "--advertise-addr", "127.0.74.1",
         "--listen-addr", "127.0.74.1", environment={"DOCKER_HOST": NOWHERE},
     )  # fmt: skip
-    assert_refused(done, 1, "no Docker Engine answers", "--runtime process")
+    assert_refused(done, 1, "cannot connect to the Docker Engine", "--runtime process")
     assert not state_dir.exists()
 
 

@@ -217,7 +217,7 @@ def test_people_are_told_why_and_when() -> None:
     rows[-1].status.exited, rows[-1].status.exit_code = True, 3
     event = pick(restart(owner, rows, NOW_MS), Tell)[0].event
     assert event.object_name == "web.1"
-    why = "it ended with exit code 3 (2 times in a row)"
+    why = "terminated with exit code 3 (2 times in a row)"
     assert event.message == f"{why}; it is restarted in 0.25 s"
 
 

@@ -155,7 +155,7 @@ def test_a_bad_version_takes_no_more_than_one_batch_before_the_pause(
     rollout = world.service().rollout
     assert rollout.state == ROLLOUT_STATE_PAUSED
     assert f"1 of {replicas} tasks" in rollout.message
-    assert "web.1: it ended with exit code 1" in rollout.message
+    assert "web.1: terminated with exit code 1" in rollout.message
     assert world.images().count("web:1") == replicas - lost
     assert world.told().count("RolloutPaused") == 1
 
