@@ -1,27 +1,28 @@
-"""Fills in templates: a small, safe part of what Go's text/template does for Docker Swarm.
+"""Expands Swarm's Go templates and Kubernetes' $(NAME) references in container specs.
 
-    {{.Service.Name}}  {{.Task.Slot}}  {{.Node.Hostname}}      one of FIELDS
-    {{env "X"}}  {{secret "name"}}  {{config "name"}}          in files only
-    {{"{{"}}                                                   a text as it is
+    {{.Service.Name}}  {{.Task.Slot}}  {{.Node.Hostname}}   one of FIELDS
+    {{env "X"}}  {{secret "name"}}  {{config "name"}}       only in configs and secrets
+    {{"{{"}}                                                literal braces
 
-`{{-` and `-}}` take the white space beside them away. Nothing is evaluated.
-Source: https://docs.docker.com/reference/cli/docker/service/create/#create-services-using-templates
+template_parser.py describes the syntax, and template_functions.py has the other functions.
 
-Fills in $(NAME), as Kubernetes does in the command, arguments and environment of a container.
+    $(NAME)   a variable of the container; left unchanged if it is not defined
+    $$(NAME)  the literal text $(NAME)
 
-    $(NAME)   a variable of the container; what it does not have stays as it is written
-    $$(NAME)  $(NAME)
-
-Source: https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
+Sources:
+https://docs.docker.com/reference/cli/docker/service/create/#create-services-using-templates
+https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping, Sequence
 
+from swarmpy.core.container.template_evaluator import Functions, check, evaluate
+from swarmpy.core.container.template_functions import Struct, Value, to_text
+from swarmpy.core.container.template_parser import Action, Constant, Node, Selector, parse_template
 from swarmpy.core.model.events import task_name
-from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 
 _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
@@ -71,43 +72,41 @@ FIELDS = (
     ".Task.Address",
 )
 FUNCTIONS = ("config", "env", "secret")
-ESCAPE = 'write {{"{{"}} for two braces that mean nothing'
-
-_ACTION = re.compile(r"(\s*\{\{-(?=\s)|\{\{)(.*?)((?<=\s)-\}\}\s*|\}\})", re.DOTALL)
-_CALL = re.compile(r'([a-z]+)\s+"([^"\\]*)"')
-_TEXT = re.compile(r'"([^"\\]*)"')
-
-Function = Callable[[str], str]
+"""The additional functions of configs and secrets."""
+UNKNOWN = "\0"
+"""Stands for text that is not known until the task has a node. See `render`."""
 
 
 def is_template(text: str) -> bool:
     return "{{" in text
 
 
-def render(text: str, values: Mapping[str, str], functions: Mapping[str, Function]) -> str:
-    """Return the text with every action filled in. `values` are by FIELDS.
+def render(text: str, values: Mapping[str, str], functions: Functions) -> str:
+    """Return the output of a template. `values` has the fields by path, as in FIELDS.
+
+    If the task's id is UNKNOWN, the result is a pattern that covers every possible output.
+    Authorization checks that pattern before any task exists.
 
     Raises:
-        InvalidInput: an action is none of those above; what a function raises goes through.
+        InvalidInput: the template is invalid, or fails for these values. Errors of `functions`
+            propagate.
     """
-    rendered: list[str] = []
-    end = 0
-    for action in _ACTION.finditer(text):
-        rendered.append(_plain(text[end : action.start()]))
-        rendered.append(_value(action[2].strip(), values, functions))
-        end = action.end()
-    rendered.append(_plain(text[end:]))
-    return "".join(rendered)
+    nodes = parse_template(text)
+    if values.get(".Task.ID") == UNKNOWN:
+        return _pattern(nodes, values)
+    return evaluate(nodes, _context(values), functions)
 
 
 def check_template(text: str, functions: tuple[str, ...] = ()) -> None:
-    """Raise InvalidInput unless `render` can fill the text in with these functions."""
-    render(text, dict.fromkeys(FIELDS, ""), dict.fromkeys(functions, lambda _: ""))
+    """Raise InvalidInput if any branch of a template is invalid, given these extra functions."""
+    sample = _context(dict.fromkeys(FIELDS, ""))
+    check(parse_template(text), sample, dict.fromkeys(functions, lambda _: ""))
 
 
 def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str, str]:
-    """Return what the fields are for a task on a node, which others reach by `address`. A task of a
-    service that runs on every node has the node's id for a slot, as in Swarm.
+    """Return the template context of a task on a node that advertises `address`.
+
+    As in Swarm, the slot of a global service's task is its node id.
     """
     slot = str(task.slot or task.node_id)
     values = (
@@ -127,22 +126,34 @@ def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str,
     return dict(zip(FIELDS, values, strict=True))
 
 
-def _plain(text: str) -> str:
-    if is_template(text):
-        raise InvalidInput("has {{ without }}, expected both", remedy=ESCAPE)
-    return text
+def _context(values: Mapping[str, str], path: str = "") -> Struct:
+    """Nest the values whose paths start with `path`."""
+    fields: dict[str, Value] = {}
+    for key in FIELDS:
+        if key in values and key.startswith(f"{path}."):
+            name, nested, _ = key.removeprefix(f"{path}.").partition(".")
+            if name not in fields:
+                fields[name] = _context(values, f"{path}.{name}") if nested else values[key]
+    return Struct(path, fields)
 
 
-def _value(action: str, values: Mapping[str, str], functions: Mapping[str, Function]) -> str:
-    if action in values:
-        return values[action]
-    if text := _TEXT.fullmatch(action):
-        return text[1]
-    call = _CALL.fullmatch(action)
-    if call and call[1] in functions:
-        return functions[call[1]](call[2])
-    known = [*values, *(f'{name} "NAME"' for name in functions)]
-    raise InvalidInput(
-        f"has {{{{{action}}}}}, expected one of {', '.join(known)}",
-        remedy=f"correct it, or {ESCAPE}",
-    )
+def _pattern(nodes: Sequence[Node], values: Mapping[str, str]) -> str:
+    """Expand plain fields and constants, up to the first action that is anything else.
+
+    From there on the user can produce any text, so the pattern ends with UNKNOWN on both sides of
+    a dot: as a hostname, it could be in any domain.
+    """
+    parts = []
+    for node in nodes:
+        match node:
+            case str():
+                parts.append(node)
+            case Action(pipeline=((Constant(value),),), variables=()):
+                parts.append(to_text(value))
+            case Action(pipeline=((Selector(".", fields),),), variables=()) if (
+                path := "." + ".".join(fields)
+            ) in FIELDS:
+                parts.append(values[path])
+            case _:
+                return "".join(parts) + f"{UNKNOWN}.{UNKNOWN}"
+    return "".join(parts)
