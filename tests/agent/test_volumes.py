@@ -3,7 +3,12 @@
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import (
+    TASK_STATE_PREPARING,
+    TASK_STATE_REJECTED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+)
 from tests.agent.bed import Bed, on_one_machine, task
 
 
@@ -92,3 +97,29 @@ async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts
     harness.runtime.volumes.clear()
     await harness.clock.sleep(30)
     assert harness.manager.inventories == [["v0"], []]
+
+
+@on_one_machine
+async def test_templates_in_labels_and_driver_options_are_expanded(harness: Bed) -> None:
+    volume = data()
+    volume.spec.labels.update({"owner": "{{.Service.Name}}", "earlier": "not a {{template"})
+    volume.spec.options["device"] = ":/export/{{.Task.Slot}}"
+    await harness.start_manager()
+    harness.manager.assign(volume, with_data())
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    spec = harness.runtime.prepared["t1"].volumes["data"].spec
+    assert dict(spec.labels) == {"owner": "web", "earlier": "not a {{template"}
+    assert dict(spec.options) == {"device": ":/export/1"}
+
+
+@on_one_machine
+async def test_expanded_driver_options_must_meet_the_pod_security_standard(harness: Bed) -> None:
+    volume, confined = data(), with_data()
+    volume.spec.options.update({"type": "nfs", "o": '{{"bind"}}', "device": "/srv"})
+    confined.pod_security = "baseline"
+    await harness.start_manager()
+    harness.manager.assign(volume, confined)
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_REJECTED)
+    assert "violates PodSecurity" in harness.manager.statuses["t1"].error

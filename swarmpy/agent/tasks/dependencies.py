@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from swarmpy.agent.network.overlays import Overlays
 from swarmpy.core.container.images import images_of, registry_of
-from swarmpy.core.container.projected_files import expanded, uses_templates
+from swarmpy.core.container.projected_files import expand_volume, expanded, uses_templates
 from swarmpy.core.container.template import values_of
 from swarmpy.core.model.file_versions import (
     config_references,
@@ -131,6 +132,11 @@ async def prepare(runtime: Runtime, held: HeldDependencies, overlays: Overlays, 
             `Runtime.prepare` propagate.
     """
     needs = held.of(task, await overlays.bring(task))
+    volumes = {
+        source: expand_volume(volume, task, needs.values)
+        for source, volume in needs.volumes.items()
+    }
+    needs = replace(needs, volumes=volumes)
     await runtime.prepare(expanded(task, needs.find, needs.values), needs)
 
 

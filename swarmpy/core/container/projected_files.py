@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.container.template import expand, expand_all, is_template, render
+from swarmpy.core.auth.pod_security import volume_violations
+from swarmpy.core.container.template import check_template, expand, expand_all, is_template, render
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.errors import InvalidInput, TaskRefused
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
 
@@ -78,6 +79,35 @@ def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
             mount.source = _filled("mount source", mount.source, values)
             mount.target = _filled("mount target", mount.target, values)
     return copy
+
+
+def expand_volume(volume: Volume, task: Task, values: Mapping[str, str]) -> Volume:
+    """Return a copy of a volume with the templates in its labels and driver options expanded.
+
+    Raises:
+        TaskRefused: a template fails, or the resulting options violate the task's Pod Security
+            Standard. Managers can check only the unexpanded options.
+    """
+    copy = Volume()
+    copy.CopyFrom(volume)
+    for kind, pairs in (("label", copy.spec.labels), ("option", copy.spec.options)):
+        for key, text in dict(pairs).items():
+            if _is_valid_template(text):
+                pairs[key] = _filled(f"{kind} {key} of volume {volume.spec.name}", text, values)
+    if task.pod_security and copy.spec.options != volume.spec.options:
+        for violation in volume_violations(copy.spec, task.pod_security):
+            raise TaskRefused(f'violates PodSecurity "{task.pod_security}:latest": {violation}')
+    return copy
+
+
+def _is_valid_template(text: str) -> bool:
+    """Volumes from earlier releases can have braces that are not a template. They stay literal."""
+    try:
+        if is_template(text):
+            check_template(text)
+    except InvalidInput:
+        return False
+    return is_template(text)
 
 
 def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
