@@ -8,6 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable
+from functools import partial
 
 from swarmpy.core.container.template import FUNCTIONS, check_template
 from swarmpy.core.validation.errors import NAME, Faults
@@ -43,6 +44,8 @@ def check_volume(spec: VolumeSpec, faults: Faults) -> None:
         pairs = getattr(spec, field)
         if "" in pairs:
             faults.add(field, "has an empty name", "names", "remove it")
+        for key, value in sorted(pairs.items()):
+            faults.check_read(f"{field}[{key}]", partial(check_template, value))
         size = sum(len(key) + len(value) for key, value in pairs.items())
         if size > OPTIONS_MAX_BYTES:
             faults.add(field, f"has {size} bytes", f"at most {OPTIONS_MAX_BYTES}", "shorten it")

@@ -12,6 +12,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.container.template import is_template
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.scalars import as_boolean
@@ -43,6 +44,8 @@ def read_volumes(file: Reader, context: Context) -> tuple[dict[str, str], list[V
         names[name] = stored
         if is_external:
             _refuse_settings(volume)
+        elif is_template(stored):
+            _check_templated(volume)
         else:
             specs.append(_read_volume(volume, stored))
         volume.done()
@@ -63,6 +66,18 @@ def _read_volume(volume: Reader, stored: str) -> VolumeSpec:
         _read_retention(extension, spec)
         extension.done()
     return spec
+
+
+def _check_templated(volume: Reader) -> None:
+    """A templated name is expanded per task, so the swarm has no volume object to hold settings."""
+    spec = _read_volume(volume, "")
+    if spec.driver or spec.options or spec.labels or spec.scope != VolumeSpec().scope:
+        volume.fault(
+            "name",
+            "is a template, which is not supported with a driver, driver_opts, labels or scope",
+            remedy="use a fixed name; for one volume per task, use a stateful service and "
+            "x-swarmpy: {scope: slot}",
+        )
 
 
 def _read_retention(extension: Reader, spec: VolumeSpec) -> None:
