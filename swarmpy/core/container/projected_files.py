@@ -1,4 +1,4 @@
-"""What a container is shown of configs and secrets: files and environment variables. Pure."""
+"""Projects configs and secrets into a container as files and environment variables."""
 
 from __future__ import annotations
 
@@ -7,18 +7,19 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.container.template import expand, expand_all, is_template, render
+from swarmpy.core.auth.pod_security import volume_violations
+from swarmpy.core.container.template import check_template, expand, expand_all, is_template, render
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.errors import InvalidInput, TaskRefused
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
 
 MODE = 0o444
 
 Find: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
-"""Returns what a reference of a kind ("config" or "secret") means now."""
+"""Resolves a reference to its current spec. The first argument is "config" or "secret"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,17 +32,17 @@ class ShownFile:
     gid: int
     mode: int
     directory: str = ""
-    """The directory that is mounted as a whole; empty: only the file is."""
+    """The directory that is mounted as a whole; empty if only the file is mounted."""
     live: bool = False
-    """It changes in place."""
+    """The file is updated in place."""
     secret: bool = False
 
 
 def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str]) -> list[ShownFile]:
-    """Return every file of an expanded container. `values` are the template's, for its task.
+    """Return all files of an expanded container. `values` is the task's template context.
 
     Raises:
-        TaskRefused: what is referred to is not there, or cannot be filled in.
+        TaskRefused: a referenced object is missing, or a template cannot be rendered.
     """
     return [
         file
@@ -53,11 +54,13 @@ def shown_files(container: ContainerSpec, find: Find, values: Mapping[str, str])
 
 
 def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
-    """Return the task with its containers' environment out of configs and secrets filled in, and
-    every template of environment, host name and mounts, and every $(NAME) where one is meant.
+    """Return a copy of the task with all references and templates expanded.
+
+    This adds the variables from configs and secrets, renders the templates in the environment,
+    hostname and mounts, and expands $(NAME) in containers that enable it.
 
     Raises:
-        TaskRefused: as `shown_files`.
+        TaskRefused: as in `projected_files`.
     """
     copy = Task()
     copy.CopyFrom(task)
@@ -78,8 +81,37 @@ def expanded(task: Task, find: Find, values: Mapping[str, str]) -> Task:
     return copy
 
 
+def expand_volume(volume: Volume, task: Task, values: Mapping[str, str]) -> Volume:
+    """Return a copy of a volume with the templates in its labels and driver options expanded.
+
+    Raises:
+        TaskRefused: a template fails, or the resulting options violate the task's Pod Security
+            Standard. Managers can check only the unexpanded options.
+    """
+    copy = Volume()
+    copy.CopyFrom(volume)
+    for kind, pairs in (("label", copy.spec.labels), ("option", copy.spec.options)):
+        for key, text in dict(pairs).items():
+            if _is_valid_template(text):
+                pairs[key] = _filled(f"{kind} {key} of volume {volume.spec.name}", text, values)
+    if task.pod_security and copy.spec.options != volume.spec.options:
+        for violation in volume_violations(copy.spec, task.pod_security):
+            raise TaskRefused(f'violates PodSecurity "{task.pod_security}:latest": {violation}')
+    return copy
+
+
+def _is_valid_template(text: str) -> bool:
+    """Volumes from earlier releases can have braces that are not a template. They stay literal."""
+    try:
+        if is_template(text):
+            check_template(text)
+    except InvalidInput:
+        return False
+    return is_template(text)
+
+
 def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
-    """Fill in $(NAME), also of the variables that the task itself is given."""
+    """Expand $(NAME) references, including those to task-level variables."""
     environment = expand_all({**given, **container.environment})
     container.environment.update(environment)
     for words in (container.command, container.args):
@@ -87,7 +119,7 @@ def _expand(container: ContainerSpec, given: Mapping[str, str]) -> None:
 
 
 def uses_templates(task: Task) -> bool:
-    """Say whether `expanded` needs `values` for it, as far as its spec tells."""
+    """Return whether the task's spec contains a template."""
     return any(
         is_template(text)
         for container in all_containers(task.spec)
@@ -132,14 +164,14 @@ def _files(
 def _found(kind: str, reference: FileReference, find: Find) -> ConfigSpec | SecretSpec:
     spec = find(kind, reference)
     if spec is None:
-        raise TaskRefused(f"{kind} {reference.name!r} did not come with the task")
+        raise TaskRefused(f"{kind} {reference.name!r} was not sent to the node with the task")
     return spec
 
 
 def _parts(
     kind: str, reference: FileReference, spec: ConfigSpec | SecretSpec
 ) -> Mapping[str, bytes]:
-    """Return key -> data of what a reference asks for."""
+    """Return the data that a reference selects, by key."""
     if not reference.key:
         return contents(spec)
     if reference.key not in spec.entries:
@@ -159,9 +191,9 @@ def _variables(source: EnvironmentSource, find: Find) -> Iterator[tuple[str, str
         raise
     if source.variable and len(parts) > 1:
         raise TaskRefused(
-            f"variable {source.variable} is to be one key of {kind} {reference.name!r}, "
-            f"which has {len(parts)}",
-            remedy="name the key",
+            f"variable {source.variable} needs a single value, but {kind} {reference.name!r} "
+            f"has {len(parts)} keys",
+            remedy="specify the key",
         )
     for key, data in parts.items():
         name = source.variable or source.prefix + (key or reference.name)
@@ -176,7 +208,7 @@ def _rendered(
     find: Find,
     values: Mapping[str, str],
 ) -> bytes:
-    """Return a file's data with its template filled in: it sees what its container does."""
+    """Render a templated file. It can read only its container's variables, configs and secrets."""
 
     def other(of_kind: str, name: str) -> str:
         references = container.configs if of_kind == "config" else container.secrets
@@ -186,8 +218,8 @@ def _rendered(
                 if len(parts) == 1:
                     return _text(f"{of_kind} {name!r}", next(iter(parts.values())))
         raise TaskRefused(
-            f"{kind} {reference.name!r} has {{{{{of_kind} {name!r}}}}}, "
-            f"and its container has no {of_kind} of this name that is one file"
+            f"{kind} {reference.name!r} uses {{{{{of_kind} {name!r}}}}}, "
+            f"but the container has no single-file {of_kind} with that name"
         )
 
     what = f"{kind} {reference.name!r}"
@@ -215,7 +247,9 @@ def _text(what: str, data: bytes) -> str:
     try:
         text = data.decode()
     except UnicodeDecodeError as wrong:
-        raise TaskRefused(f"{what} is no text: {wrong.reason} at byte {wrong.start}") from wrong
+        raise TaskRefused(
+            f"{what} is not valid UTF-8: {wrong.reason} at byte {wrong.start}"
+        ) from wrong
     if "\0" in text:
-        raise TaskRefused(f"{what} has a zero byte, which no text has")
+        raise TaskRefused(f"{what} contains a NUL byte")
     return text

@@ -217,7 +217,7 @@ def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
     rows[-1].status.exited, rows[-1].status.exit_code = True, 3
     event = pick(restart(owner, rows, NOW_MS), Tell)[0].event
     assert event.object_name == "web.1"
-    why = "it ended with exit code 3 (2 times in a row)"
+    why = "terminated with exit code 3 (2 times in a row)"
     assert event.message == f"{why}; restarting in 0.25 s"
 
 
