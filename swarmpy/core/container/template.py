@@ -1,6 +1,7 @@
 """Expands Swarm's Go templates and Kubernetes' $(NAME) references in container specs.
 
     {{.Service.Name}}  {{.Task.Slot}}  {{.Node.Hostname}}   one of FIELDS
+    {{index .Service.Labels "KEY"}}                         a label of the service
     {{env "X"}}  {{secret "name"}}  {{config "name"}}       only in configs and secrets
     {{"{{"}}                                                literal braces
 
@@ -23,6 +24,7 @@ from swarmpy.core.container.template_evaluator import Functions, check, evaluate
 from swarmpy.core.container.template_functions import Struct, Value, to_text
 from swarmpy.core.container.template_parser import Action, Constant, Node, Selector, parse_template
 from swarmpy.core.model.events import task_name
+from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 
 _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
@@ -71,6 +73,10 @@ FIELDS = (
     ".Task.Hostname",
     ".Task.Address",
 )
+LABEL_PREFIX = ".Service.Labels."
+"""Precedes the key of each service label in a template context."""
+STACK_LABEL = "com.docker.stack.namespace"
+"""The label in which Swarm stores the name of a service's stack."""
 FUNCTIONS = ("config", "env", "secret")
 """The additional functions of configs and secrets."""
 UNKNOWN = "\0"
@@ -123,7 +129,19 @@ def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str,
         task.hostname or task_name(task),
         task.addresses[0].address.partition("/")[0] if task.addresses else "",
     )
-    return dict(zip(FIELDS, values, strict=True))
+    labels = {LABEL_PREFIX + key: value for key, value in task.service_labels.items()}
+    return dict(zip(FIELDS, values, strict=True)) | labels
+
+
+def may_use_service_labels(task: Task) -> bool:
+    """Return whether a task refers to them, or has a config, secret or mount that could."""
+    return any(
+        container.configs
+        or container.secrets
+        or container.mounts
+        or any(map(is_template, (container.hostname, *container.environment.values())))
+        for container in all_containers(task.spec)
+    )
 
 
 def _context(values: Mapping[str, str], path: str = "") -> Struct:
@@ -134,6 +152,12 @@ def _context(values: Mapping[str, str], path: str = "") -> Struct:
             name, nested, _ = key.removeprefix(f"{path}.").partition(".")
             if name not in fields:
                 fields[name] = _context(values, f"{path}.{name}") if nested else values[key]
+    if path == ".Service":
+        fields["Labels"] = {
+            key.removeprefix(LABEL_PREFIX): value
+            for key, value in values.items()
+            if key.startswith(LABEL_PREFIX)
+        }
     return Struct(path, fields)
 
 

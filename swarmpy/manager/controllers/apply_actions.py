@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import TypeVar, assert_never
 
 from swarmpy.core.container.images import digests_for
+from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -167,6 +168,7 @@ def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) ->
     match action:
         case CreateTask(task):
             task.sequence = tx.view.index
+            _copy_service_labels(tx, task)
             tx.tasks.create(_with_id(task, ids))
             if task.service_id:
                 tx.services.check(task.service_id)
@@ -175,6 +177,16 @@ def _create(tx: Editor, action: CreateTask | CreateRun | Tell, ids: IdSource) ->
             tx.cron_jobs.check(run.cron_job_id)
         case Tell(event):
             tx.events.create(_with_id(event, ids))
+
+
+def _copy_service_labels(tx: Editor, task: Task) -> None:
+    """Give a new task its service's current labels, if its templates could refer to them."""
+    service = tx.view.services.find(task.service_id) if may_use_service_labels(task) else None
+    if service is not None:
+        stack = tx.view.stacks.find(service.stack_id)
+        task.service_labels.update(service.spec.labels)
+        if stack is not None:
+            task.service_labels[STACK_LABEL] = stack.name
 
 
 def _with_id(row: R, ids: IdSource) -> R:
