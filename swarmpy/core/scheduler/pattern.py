@@ -36,7 +36,7 @@ WAYS_MAX = 1_000_000
 """Allows two `*` or `+` in sequence plus some alternatives. Such a match takes milliseconds."""
 
 _CLASSES = "dDwWsS"
-_COUNT = re.compile(r"\{(\d{0,3})(?:(,)(\d{0,3}))?\}")
+_COUNT = re.compile(r"\{([0-9]*)(?:(,)([0-9]*))?\}")
 
 
 @lru_cache(maxsize=4096)

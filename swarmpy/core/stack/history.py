@@ -109,7 +109,7 @@ def _is_good(revision: StackRevision) -> bool:
 def index_of(services: Iterable[Service], cron_jobs: Iterable[CronJob], revision: int) -> int:
     """Return a fingerprint that changes when the stack's services, cron jobs or revision change.
 
-    The replica count of an autoscaled replicated service does not affect it.
+    The replica count of an autoscaled service does not affect it.
     """
     seen = hashlib.sha256(str(revision).encode())
     for service in sorted(services, key=lambda row: row.spec.name):
@@ -117,6 +117,8 @@ def index_of(services: Iterable[Service], cron_jobs: Iterable[CronJob], revision
         spec.CopyFrom(service.spec)
         if spec.HasField("autoscale"):
             spec.ClearField("replicated")
+            if spec.HasField("stateful"):
+                spec.stateful.ClearField("replicas")
         seen.update(spec.SerializeToString(deterministic=True))
     for cron_job in sorted(cron_jobs, key=lambda row: row.spec.name):
         seen.update(cron_job.spec.SerializeToString(deterministic=True))

@@ -23,14 +23,14 @@ async def serve_metrics(port: int, ingress: Ingress | None) -> None:
     """
     if not port:
         return
-    collector = ingress and IngressMetrics(ingress, asyncio.get_running_loop())
-    if collector:
-        REGISTRY.register(collector)
     try:
         server, thread = start_http_server(port, HOST, REGISTRY)
     except OSError as error:
         log.warning("metrics_port_not_opened", port=port, error=str(error))
         return
+    collector = ingress and IngressMetrics(ingress, asyncio.get_running_loop())
+    if collector:
+        REGISTRY.register(collector)
     try:
         await asyncio.Event().wait()
     finally:

@@ -146,13 +146,7 @@ def _flows(
         spoken = OF_NUMBER.get(protocol[_PROTO_NUMBER][0])
         if spoken is None or spoken not in protocols:
             continue
-        # _LONG_LIVED  _LISTS_BY_STATUS _HAS_STATUS_FILTER  _Wanted _ValidEndpoints
-        # _Wanted.is_nothing is_empty  _Wanted.is_stray is_stale  forget_strays delete_stale_flows
-        # forget_unanswered delete_unreplied_flows  _wanted _valid_endpoints  _forget _delete_flows
-        # _number _u32_attribute  *(wanted) valid  *(strays) stale  *(moved) changed  *(only)
-        # filters  *(asked) original  *(answered) reply  *(spoken) protocol_name  *(unanswered)
-        # unreplied  *(at) address
-        if _PROTO_DESTINATION_PORT not in protocol:
+        if _PROTO_DESTINATION_PORT not in protocol:  # the kernel does not track its ports
             continue
         yield _Flow(
             raw=entry[_TUPLE_ORIGINAL],

@@ -112,3 +112,8 @@ def test_patterns_that_re2_would_reject_or_not_match_keep_matching(pattern, text
 def test_a_possessive_quantifier_does_not_backtrack():
     assert matches("a*a", "aa")
     assert not matches("a*+a", "aa")
+
+
+def test_repeat_counts_of_any_length_count_towards_the_backtracking_limit():
+    with pytest.raises(InvalidInput, match="too much backtracking"):
+        matches("a{0,1000}" * 6 + "b", "a")

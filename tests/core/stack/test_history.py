@@ -1,0 +1,18 @@
+"""The fingerprint that a deployment is checked against."""
+
+import pytest
+
+from swarmpy.core.stack.history import index_of
+from swarmpy.pb.objects_pb2 import Service
+
+
+@pytest.mark.parametrize("mode", ["replicated", "stateful"])
+@pytest.mark.parametrize("autoscaled", [False, True])
+def test_the_replica_count_matters_unless_the_service_is_autoscaled(mode, autoscaled):
+    def fingerprint(replicas):
+        service = Service(spec={"name": "db", mode: {"replicas": replicas}})
+        if autoscaled:
+            service.spec.autoscale.SetInParent()
+        return index_of([service], [], 1)
+
+    assert (fingerprint(1) == fingerprint(2)) == autoscaled
