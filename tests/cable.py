@@ -1,6 +1,4 @@
-"""What somebody can do who is on the network between nodes: listen, and send what looks like a
-frame of an overlay.
-"""
+"""Captures traffic between test nodes and injects forged overlay frames."""
 
 from __future__ import annotations
 
@@ -23,7 +21,7 @@ SOME_FRAME_BYTES = 60
 
 @contextlib.contextmanager
 def listening(machine: str) -> Iterator[list[bytes]]:
-    """Collect, until the end of the block, what goes over eth0 of a namespace."""
+    """Capture the frames on a namespace's eth0. The list is filled when the block exits."""
     frames: list[bytes] = []
     with inside(machine):
         cable = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
@@ -40,7 +38,7 @@ def listening(machine: str) -> Iterator[list[bytes]]:
 def inject(
     machine: str, victim: str, vxlan_ids: Sequence[int], count: int, frame: bytes = b""
 ) -> None:
-    """Send frames of these networks to a node, unencrypted, from another namespace."""
+    """Send unencrypted VXLAN frames for these networks to a node from another namespace."""
     frame = frame or datagram(("10.128.0.1", 1), ("10.128.0.2", 1), bytes(SOME_FRAME_BYTES))
     with inside(machine):
         attacker = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -52,7 +50,7 @@ def inject(
 
 
 def datagram(sender: Place, receiver: Place, text: bytes) -> bytes:
-    """Return a UDP datagram in an Ethernet frame, between containers."""
+    """Build an Ethernet frame with a UDP datagram from one container to another."""
     macs = b"".join(bytes.fromhex(mac_of(one).replace(":", "")) for one, _ in (receiver, sender))
     udp = struct.pack(">4H", sender[1], receiver[1], 8 + len(text), 0) + text
     addresses = ip_address(sender[0]).packed + ip_address(receiver[0]).packed

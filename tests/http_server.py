@@ -1,4 +1,4 @@
-"""Answers requests on this machine while a test runs."""
+"""Runs a local HTTP server for the duration of a test."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 @contextlib.contextmanager
 def answering(handler: type[BaseHTTPRequestHandler]) -> Iterator[str]:
-    """Let a class answer; give the "host:port" where it does."""
+    """Serve requests with the handler class and yield the server's "host:port"."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
     server.daemon_threads = True
     thread = threading.Thread(target=server.serve_forever, daemon=True)

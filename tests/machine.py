@@ -1,6 +1,4 @@
-"""A network namespace with one interface, 192.0.2.1/24: a machine as far as the kernel's
-interfaces go.
-"""
+"""A test host: a network namespace with one interface, 192.0.2.1/24."""
 
 from __future__ import annotations
 
@@ -28,7 +26,7 @@ def ip(*argv: str) -> str:
 
 @contextlib.contextmanager
 def one_machine() -> Iterator[str]:
-    """Give the name of a namespace that nothing else is in."""
+    """Create an isolated network namespace and yield its name."""
     if os.geteuid() != 0 or not shutil.which("ip"):
         pytest.skip("namespaces need root and iproute2: run scripts/test as root")
     name = f"sp-{secrets.token_hex(4)}"
@@ -52,7 +50,7 @@ def vxlan_overlay(
     address: str = "192.0.2.1",
     carriers: tuple[Carrier, ...] = CARRIERS,
 ) -> VxlanOverlay:
-    """Make the overlay of a node on a machine, as each life of its daemon does."""
+    """Create a node's overlay in the namespace, as its daemon does at each start."""
     node_id = f"{node_id}-{machine}"
     tunnel = tunnel_of(node_id, machine, address, carriers)
     return VxlanOverlay(node_id, address, clock, tunnel, machine)
@@ -64,6 +62,8 @@ def tunnel_of(
     address: str = "192.0.2.1",
     carriers: tuple[Carrier, ...] = CARRIERS,
 ) -> Tunnel:
-    """Make it apart from the thread that may have a loop: it asks the kernel."""
+    """Create the tunnel in a separate thread, because it queries the kernel and this thread may be
+    running an event loop.
+    """
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(Tunnel, node_id, address, machine, carriers).result()

@@ -1,4 +1,4 @@
-"""Let's Encrypt's own test server, on this machine: it signs for whoever shows what it asks for.
+"""Runs Pebble, the Let's Encrypt ACME test server, on the local host.
 
 Source: https://github.com/letsencrypt/pebble
 """
@@ -29,7 +29,7 @@ def is_installed() -> bool:
 def pebble(
     directory: Path, tls_port: int, address: str = "127.0.0.1", *, http_port: int = 1
 ) -> Iterator[AcmeSettings]:
-    """Serve ACME, and give what to ask it with; it looks at these ports of `address`."""
+    """Run Pebble and yield its ACME settings. It validates on these ports of `address`."""
     api, admin, dns, dns_admin = _free_ports(4)
     authority = Authority.create("pebble", time.time())
     chain, key = authority.sign_host("localhost", ttl_s=3600, now_s=time.time())
@@ -77,7 +77,7 @@ def _until_open(port: int) -> None:
         try:
             socket.create_connection(("127.0.0.1", port), 1).close()
         except OSError:
-            assert time.monotonic() < deadline, "pebble does not answer"
+            assert time.monotonic() < deadline, "pebble did not start listening"
             time.sleep(0.05)
         else:
             return

@@ -1,4 +1,4 @@
-"""A small real registry on this machine: serves images that are made here, or pushed, over HTTP.
+"""A minimal local container registry that serves built or pushed images over HTTP.
 
 Source: https://github.com/distribution/distribution/blob/main/docs/content/spec/api.md
 """
@@ -26,27 +26,27 @@ CHUNK_BYTES = 64 * 1024
 
 
 class Registry:
-    """Images by "name:tag"; with `login`, for whoever knows "user:password" only."""
+    """Stores images by "name:tag". If `login` is set, pulls require that "user:password"."""
 
     def __init__(self, login: str = "", chunk_pause_s: float = 0.0) -> None:
         self.login = login
         self.chunk_pause_s = chunk_pause_s
-        """How long each 64 KiB of a layer takes."""
+        """Delay after each 64 KiB of a layer."""
         self.blobs: dict[str, bytes] = {}
         self.uploads: dict[str, bytes] = {}
-        """What has come so far of each blob that is pushed, by the path to push more to."""
+        """Partial blob uploads by upload path."""
         self.manifests: dict[str, bytes] = {}
         """By "name:tag" and by "name@digest"."""
         self.asked: list[str] = []
-        """Paths of all requests that were let in, in their order."""
+        """Method and path of each authorized pull request, in order."""
         self.refused = 0
         self.pause = threading.Event()
-        """Never set: it is waited for."""
+        """Never set; only used for timed waits."""
 
     def put(self, name: str, tag: str, saved: bytes, *, layer: bytes = b"") -> str:
-        """Serve an image as `docker save` wrote it, under a name and a tag; return its digest.
+        """Add an image in `docker save` format under a name and tag, and return its digest.
 
-        `layer` makes it another image: a file /layer of this content is added.
+        If `layer` is given, it is added as the file /layer, which makes a different image.
         """
         files = _files(saved)
         (described,) = json.loads(files["manifest.json"])
@@ -82,12 +82,12 @@ class Registry:
         return {"mediaType": kind, "size": len(data), "digest": digest}
 
     def pulls(self, path: str) -> int:
-        """Return how often a path that ends so was asked for."""
+        """Return the number of requests whose path ends with `path`."""
         return sum(one.endswith(path) for one in self.asked)
 
 
 def serving(registry: Registry) -> AbstractContextManager[str]:
-    """Serve a registry; give its "host:port"."""
+    """Serve a registry and yield its "host:port"."""
     return answering(type("Handler", (_Handler,), {"registry": registry}))
 
 
@@ -102,7 +102,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._answer(with_body=True)
 
     def do_POST(self) -> None:
-        """Begin to take a blob."""
+        """Start a blob upload."""
         self._read()
         upload = f"{self.path.partition('?')[0].rstrip('/')}/{uuid.uuid4().hex}"
         self.registry.uploads[upload] = b""
@@ -113,7 +113,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(202, b"", "text/plain", location=self.path)
 
     def do_PUT(self) -> None:
-        """Take a manifest, or the end of a blob."""
+        """Store a manifest, or complete a blob upload."""
         path, _, query = self.path.partition("?")
         data = self.registry.uploads.pop(path, b"") + self._read()
         digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
@@ -127,7 +127,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(201, b"", "text/plain", location=path, digest=digest)
 
     def _read(self) -> bytes:
-        """Return the body, whole or in chunks."""
+        """Read the request body, which may be chunked."""
         if self.headers.get("Transfer-Encoding") != "chunked":
             return self.rfile.read(int(self.headers.get("Content-Length", 0)))
         found = b""
@@ -138,7 +138,7 @@ class _Handler(BaseHTTPRequestHandler):
         return found
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-        """Say nothing."""
+        """Suppress the access log."""
 
     def _answer(self, *, with_body: bool) -> None:
         if not self._is_let_in():
@@ -199,7 +199,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 def _files(saved: bytes) -> dict[str, bytes]:
-    """Return path -> content of an archive; links to a file are that file."""
+    """Return path -> content for a tar archive, following links."""
     files: dict[str, bytes] = {}
     with tarfile.open(fileobj=io.BytesIO(saved)) as archive:
         for member in archive:

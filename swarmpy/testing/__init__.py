@@ -1,1 +1,1 @@
-"""A whole swarm in one process, from one seed. Shipped, so that users can test with it."""
+"""Fakes, conformance suites and deterministic cluster simulation. Part of the public API."""

@@ -1,4 +1,4 @@
-"""Short makers of whole objects for tests: name what matters, the rest is ordinary."""
+"""Builders for test objects: pass the fields that matter and get defaults for the rest."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def service_spec(
     task: TaskSpec | None = None,
     ports: Iterable[PortConfig] = (),
 ) -> ServiceSpec:
-    """Return a replicated service; with `replicas=None` a global one."""
+    """Return a replicated service spec, or a global one if `replicas` is None."""
     spec = ServiceSpec(name=name, task=task or task_spec(), endpoint=EndpointSpec(ports=ports))
     if replicas is None:
         getattr(spec, "global").SetInParent()
@@ -129,7 +129,7 @@ def cron_job_spec(
 def service(
     service_id: str = "s1", spec: ServiceSpec | None = None, *, spec_version: int = 1
 ) -> Service:
-    """Return a service whose ports are allocated as asked for."""
+    """Return a service whose ports are allocated as its spec requests."""
     spec = spec or service_spec()
     return Service(
         id=service_id,
@@ -149,7 +149,7 @@ def task(
     state: TaskState.ValueType = TASK_STATE_NEW,
     desired: TaskState.ValueType = TASK_STATE_RUNNING,
 ) -> Task:
-    """Return a task of `of` in a slot, on node `on` when it has one."""
+    """Return a task of the service `of`, assigned to the node `on` if one is given."""
     owner = of or service()
     return Task(
         id=task_id,
@@ -166,6 +166,6 @@ def task(
 
 
 def seal(node_id: str = "n1", rng: random.Random | None = None) -> Seal:
-    """Return a node's seal; the same node's is the same at each boot."""
+    """Return a node's seal. Its key derives from the node id, so it survives reboots."""
     keys = DataKeys({1: hashlib.sha256(node_id.encode()).digest()})
     return Seal(keys, node_id, rng or random.Random(1))

@@ -1,18 +1,17 @@
-"""Virtual time as a `seams.Clock`; each node may be told a different hour."""
+"""A `Clock` on virtual time, with an optional wall-clock skew per node."""
 
 from __future__ import annotations
 
 import asyncio
 
 EPOCH_S = 1_750_000_000.0
-"""What the wall says when a virtual loop starts: a fixed day, so that runs are equal."""
+"""Wall-clock time at which a virtual loop starts. It is fixed so that runs are reproducible."""
 
 
 class VirtualClock:
-    """Implements `seams.Clock` on a loop's own time.
+    """Implements `seams.Clock` using the event loop's time.
 
-    `skew_s` moves the wall clock alone: timeouts run on monotonic time, which no node and no
-    administrator can set.
+    `skew_s` shifts only the wall clock. Timeouts use monotonic time, which cannot be set.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, skew_s: float = 0.0) -> None:

@@ -1,4 +1,4 @@
-"""One connection in memory: what is sent arrives in order, or nothing more does."""
+"""An in-memory connection that delivers messages reliably and in order until it breaks."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 WAITING_LIMIT = 10_000
-"""Messages on their way in one direction; a sender that has filled it is told so."""
+"""Maximum number of messages in flight per direction. Beyond it, `send` returns False."""
 
 
 class Route(Protocol):
-    """What a connection asks of the network it runs over."""
+    """The network operations that a connection needs."""
 
     def passes(self, source: str, target: str) -> bool: ...
 
@@ -29,27 +29,27 @@ class Socket:
         self.remote = remote
         self.on_message: Callable[[Any], None] = lambda _message: None
         self.on_close: Callable[[], None] = lambda: None
-        """Called once, unless this end itself closed: the other end closed, or it broke."""
+        """Called once when the peer closes or the connection breaks, but not on a local close."""
         self._connection = connection
 
     def send(self, message: Any) -> bool:
-        """Send; False when the connection is over or WAITING_LIMIT messages are under way."""
+        """Send a message. Return False if closed or WAITING_LIMIT messages are in flight."""
         return self._connection.send(self, message)
 
     def close(self) -> None:
-        """Close: the other end hears so after everything that was sent before."""
+        """Close this end. The peer is notified after all earlier messages are delivered."""
         self._connection.close(self)
 
 
 class Connection:
-    """Two sockets and what is under way between them."""
+    """A pair of sockets and the messages in flight between them."""
 
     def __init__(self, route: Route, local: str, remote: str) -> None:
         self.hosts = (local, remote)
         self.sockets = (Socket(self, local, remote), Socket(self, remote, local))
         self._route = route
         self._open = dict.fromkeys(self.sockets)
-        """Ends that have neither closed nor been told that it is over."""
+        """Sockets that have neither closed nor been notified of a close."""
         self._pipes = {
             self.sockets[0]: _Pipe(route, self.hosts),
             self.sockets[1]: _Pipe(route, self.hosts[::-1]),
@@ -68,7 +68,7 @@ class Connection:
             self._pipes[closer].put(lambda: self._end(self._other(closer)))
 
     def break_off(self) -> None:
-        """Tell both ends that it is over; nothing that is under way arrives any more."""
+        """Reset the connection: drop the messages in flight and notify both ends."""
         for pipe in self._pipes.values():
             pipe.stop()
         for socket in list(self._open):
@@ -76,13 +76,13 @@ class Connection:
         self._route.forget(self)
 
     def lose(self, host: str) -> None:
-        """Let the end on `host` vanish without a word."""
+        """Drop the socket on `host` without notifying either end."""
         for socket in self.sockets:
             if socket.local == host:
                 self._open.pop(socket, None)
 
     def flush(self) -> None:
-        """Send on what a cut held back."""
+        """Resume delivery of the messages that a partition held back."""
         for pipe in self._pipes.values():
             pipe.flush()
 
@@ -102,8 +102,10 @@ class Connection:
 
 
 class _Pipe:
-    """One direction. A timer says that a message arrives, the queue says which it is: so
-    messages keep their order whatever their delays.
+    """One direction of a connection.
+
+    Each timer delivers the message at the head of the queue, so messages stay in order whatever
+    their delays.
     """
 
     def __init__(self, route: Route, hosts: tuple[str, str]) -> None:
@@ -127,7 +129,7 @@ class _Pipe:
         self._queue.clear()
 
     def flush(self) -> None:
-        """Set a timer for each message without one, when the way is free."""
+        """Schedule delivery of every unscheduled message, unless the link is cut."""
         if not self._route.passes(*self._hosts):
             return
         loop = asyncio.get_running_loop()

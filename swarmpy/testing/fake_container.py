@@ -1,27 +1,27 @@
-"""One container of the fake runtime: what its labels say it does, at which time.
+"""A container of the fake runtime. Its labels script its behaviour over time.
 
-label                    what it does                                        default
-fake.prepare_s           how long the image takes to come                    0
+label                    effect                                                default
+fake.prepare_s           duration of the image pull                            0
 fake.image = missing     no registry has the image
-fake.refuse = WHY        the engine refuses to make it
-fake.start_s             how long a start takes                              0
-fake.refuse_start = WHY  it is made, and cannot be started
-fake.exit_after_s        ends by itself so long after its start              never
-fake.exit_code           with this code                                      0
-fake.oom = yes           because it used too much memory
-fake.healthy_after_s     the health check passes from then on                0
-fake.unhealthy_after_s   the health check has failed for good from then on   never
-fake.stop_s              how long it takes to end when it is asked to        0
-fake.unreadable = WHY    its lines cannot be read back
-fake.log, fake.log_err   lines that it prints when it starts
-fake.bad_runs            ends by itself only in so many first runs           all
+fake.refuse = WHY        creating the container fails
+fake.start_s             duration of a start                                   0
+fake.refuse_start = WHY  it is created but fails to start
+fake.exit_after_s        it exits this long after starting                     never
+fake.exit_code           exit code                                             0
+fake.oom = yes           the exit is an out-of-memory kill
+fake.healthy_after_s     the health check passes from this time on             0
+fake.unhealthy_after_s   the health check fails permanently from this time on  never
+fake.stop_s              time to exit after the stop signal                    0
+fake.unreadable = WHY    reading its logs fails
+fake.log, fake.log_err   lines that it prints on start
+fake.bad_runs            only this many initial runs exit on their own         all
 
-Of a pod:
-fake.ready_after_s       `ready` says yes from then on                       0
-fake.unready_after_s     and no from then on                                 never
-fake.dead_after_s        `alive` says no from then on, in its bad runs       never
+Probes in a pod:
+fake.ready_after_s       `ready` succeeds from this time on                    0
+fake.unready_after_s     `ready` fails from this time on                       never
+fake.dead_after_s        `alive` fails from this time on, in bad runs          never
 
-Nothing moves while nobody looks: its state is a function of the clock.
+There is no background task: the state is computed from the clock on demand.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ class FakeContainer:
     task: Task
     spec: ContainerSpec
     name: str
-    """"" in a plain task."""
+    """Empty unless the task is a pod."""
     ports: tuple[PortBinding, ...]
     started_at: float | None = None
     ended_at: float = math.inf
     exit: Exit | None = None
     runs: int = 0
     changed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when something else than the clock changed it."""
+    """Set when the state changes for a reason other than the passage of time."""
 
     def label(self, name: str, default: str = "") -> str:
         return self.spec.labels.get(f"fake.{name}", default)
@@ -74,7 +74,7 @@ class FakeContainer:
         return self.runs <= self.seconds("bad_runs", math.inf)
 
     def start(self, now: float) -> None:
-        """Begin; when it ends by itself is settled with that."""
+        """Start a run and schedule its exit."""
         self.started_at = now
         self.runs += 1
         lasts_s = self.seconds("exit_after_s", math.inf) if self.is_bad_run else math.inf
@@ -84,7 +84,7 @@ class FakeContainer:
         self.changed.set()
 
     def end(self, at: float, how: Exit) -> None:
-        """Let it end at `at`, unless it ends before or was never started."""
+        """Schedule an exit at time `at`, unless it exits earlier or was never started."""
         if self.started_at is not None and at < self.ended_at:
             self.ended_at, self.exit = at, how
             self.changed.set()
@@ -93,7 +93,7 @@ class FakeContainer:
         return self.started_at is not None and now < self.ended_at
 
     def at(self, now: float) -> Container:
-        """Return how it looks at this time."""
+        """Return the container's state at the given time."""
         running = self.is_running(now)
         healthy, unhealthy = self._health(now)
         return Container(
@@ -111,8 +111,8 @@ class FakeContainer:
         )
 
     def says(self, question: str, now: float) -> bool:
-        """Answer `ready` or `alive`."""
-        assert self.started_at is not None, "it runs"
+        """Return the result of the `ready` or `alive` probe."""
+        assert self.started_at is not None, "the container has not been started"
         up_s = now - self.started_at
         if question == "alive":
             return not self.is_bad_run or up_s < self.seconds("dead_after_s", math.inf)
@@ -123,14 +123,14 @@ class FakeContainer:
         return ready_s <= up_s < until_s
 
     async def change(self, now: float) -> None:
-        """Return when it may look different from now."""
+        """Wait until the state may have changed."""
         self.changed.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._next_change_s(now)):
                 await self.changed.wait()
 
     def _next_change_s(self, now: float) -> float | None:
-        """Return in how long the clock alone will change it; None for never."""
+        """Return the seconds until the next scheduled state change, or None if there is none."""
         if self.started_at is None:
             return None
         times = [self.ended_at]
@@ -140,7 +140,7 @@ class FakeContainer:
         return min(later, default=None)
 
     def printed(self, options: LogOptions) -> list[LogLine]:
-        """Return the lines it has printed so far that the options ask for, without their origin."""
+        """Return the log lines that match the options, without task, node or timestamp."""
         if self.label("unreadable"):
             raise TaskRefused(self.label("unreadable"))
         if self.started_at is None:
@@ -160,7 +160,7 @@ class FakeContainer:
         return self.seconds("unhealthy_after_s", math.inf)
 
     def _health(self, now: float) -> tuple[bool | None, bool]:
-        """Return (healthy, unhealthy) as `Container` has them."""
+        """Return the `healthy` and `unhealthy` fields of `Container`."""
         if not self.has_check:
             return None, False
         if self.started_at is None:

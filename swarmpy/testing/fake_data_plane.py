@@ -1,4 +1,4 @@
-"""A data plane that carries nothing and remembers what it was told."""
+"""A fake data plane that records the installed tables and forwards no traffic."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ class FakeDataPlane:
         self.tables: list[RoutingTable] = []
         """Every table installed, oldest first."""
         self.taken: dict[tuple[str, int], str] = {}
-        """Ports that cannot be opened here, and why. Tests fill it."""
+        """Ports that cannot be opened, with the reason. Set by tests."""
         self.has_answered = asyncio.Event()
-        """Cleared by tests whose clients wait for a task that has left."""
+        """Tests clear it to simulate requests still in flight to a removed task."""
         self.has_answered.set()
         self.running = False
         self.carries_virtual_addresses = self.carries_virtual_ports = True
@@ -28,7 +28,7 @@ class FakeDataPlane:
         self.running = True
 
     async def try_nodes(self) -> Mapping[str, float | None]:
-        """Return nothing: nobody is sent anywhere."""
+        """Return no results, because the fake sends no probes."""
         return {}
 
     async def install(self, table: RoutingTable) -> Mapping[tuple[str, int], str]:
@@ -44,13 +44,13 @@ class FakeDataPlane:
         await self.has_answered.wait()
 
     async def keep(self) -> None:
-        """Return: nobody takes anything away."""
+        """Return immediately, because nothing can alter the fake's rules."""
 
     async def close(self) -> None:
         self.running = False
 
     def reachable(self, port: int, protocol: str = TCP) -> tuple[Endpoint, ...]:
-        """Return who answers on a port of this node now; () when nobody does."""
+        """Return the endpoints that currently serve a port of this node, if any."""
         if not self.running or not self.tables or (protocol, port) in self.taken:
             return ()
         return self.tables[-1].endpoints.get(Listener(protocol, port), ())

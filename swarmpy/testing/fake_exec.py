@@ -1,4 +1,4 @@
-"""The programs that the fake runtime knows: echo, cat and sh -c "exit N"."""
+"""The commands that the fake runtime can execute: echo, cat and sh -c "exit N"."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
 async def run_fake(
     argv: Sequence[str], stdin: AsyncIterator[ExecInput] | None
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Yield what argv prints, then its exit code. Raises TaskRefused for other programs."""
+    """Yield the command's output, then its exit code. Raises TaskRefused if unsupported."""
     match list(argv):
         case ["echo", *words]:
             yield ExecOutput(stdout=" ".join(words).encode() + b"\n")
@@ -27,4 +27,4 @@ async def run_fake(
         case ["sh", "-c", line] if line.startswith("exit "):
             yield ExecOutput(exited=True, exit_code=int(line.removeprefix("exit ")))
         case program:
-            raise TaskRefused(f"there is no program {' '.join(program)!r}")
+            raise TaskRefused(f"command not found: {' '.join(program)!r}")

@@ -1,4 +1,4 @@
-"""An ingress router without sockets: it answers by its table, at once."""
+"""A fake ingress router that resolves requests from its table, without sockets."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ class FakeIngress:
         self.tables: list[IngressTable] = []
         """Every table installed, oldest first."""
         self.closed: dict[str, str] = {}
-        """"address:port" -> why it cannot be opened here. Tests fill it."""
+        """Maps each "address:port" that cannot be opened to the reason. Set by tests."""
         self.running = False
         self.may_follow = asyncio.Event()
-        """While it is not set, a table takes its time."""
+        """Tests clear it to block `install`."""
         self.may_follow.set()
         self.has_answered = asyncio.Event()
-        """While it is not set, a client waits for a task that has left."""
+        """Tests clear it to simulate requests still in flight to a removed task."""
         self.has_answered.set()
         self._matcher = Matcher([])
         self._answers: dict[str, Counter[int]] = {}
@@ -58,7 +58,7 @@ class FakeIngress:
         self.running = False
 
     def answer(self, host: str, path: str = "/", *, client: str = "192.0.2.9") -> tuple[int, str]:
-        """Return the status that a GET would be answered with, and the id of the task, if any."""
+        """Return the status of a GET request and the id of the task that serves it, if any."""
         assert self.running
         asked = host_of(host.encode()), path_of(path.encode())
         rule = self._matcher.find(*asked, b"GET", b"", client)

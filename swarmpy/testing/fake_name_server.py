@@ -1,4 +1,4 @@
-"""A name server that nobody asks, and that remembers what it was told."""
+"""A fake DNS server that records its configuration and serves no queries."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ class FakeNameServer:
 
     def __init__(self) -> None:
         self.books: list[Book] = []
-        """Every book installed, oldest first."""
+        """Every zone installed, oldest first."""
         self.served: dict[str, str] = {}
         """Network id -> address."""
         self.refused: dict[str, str] = {}
-        """Network id -> why it cannot be served. Tests fill it."""
+        """Network id -> reason why it cannot be served. Set by tests."""
 
     def install(self, book: Book) -> None:
         self.books.append(book)

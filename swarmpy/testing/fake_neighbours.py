@@ -1,4 +1,4 @@
-"""Gossip without packets: what one node says, all others that it can reach know at once."""
+"""Fake gossip without packets: each node's updates are visible to the others immediately."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class _State:
 
 
 class FakeGossip:
-    """One swarm's gossip; tests decide who dies, and how surely."""
+    """Shared gossip state of one cluster. Tests set which nodes fail, and how certainly."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -46,7 +46,7 @@ class FakeGossip:
     def set_state(
         self, node_id: str, state: GossipState.ValueType, *, certain: bool = True
     ) -> None:
-        """Let everybody believe this of a node."""
+        """Set a node's membership state as seen by all nodes."""
         one = self.states[node_id]
         if one.state != state:
             one.since = self.clock.monotonic()
@@ -60,7 +60,7 @@ class FakeGossip:
         self.set_state(node_id, GOSSIP_STATE_ALIVE)
 
     def wake(self) -> None:
-        """Let all who watch look again."""
+        """Notify all watchers of a change."""
         self.changed.set()
         self.changed = asyncio.Event()
 
@@ -89,7 +89,7 @@ class FakeGossip:
 
 
 class FakeNeighbours:
-    """Implements `seams.Neighbours` for one node, which is known to all once it has keys."""
+    """Implements `seams.Neighbours` for one node, which becomes visible once it has keys."""
 
     def __init__(self, gossip: FakeGossip, node_id: str, address: str, epoch: int = 1) -> None:
         self.gossip = gossip
@@ -141,12 +141,12 @@ class FakeNeighbours:
     async def probe(self, node_id: str) -> ProbeResult:
         one = self.gossip.states.get(node_id)
         if one is None:
-            raise NotFound(f"gossip knows no node {node_id}")
+            raise NotFound(f"node {node_id} is not a gossip member")
         answers = one.state == GOSSIP_STATE_ALIVE
         return ProbeResult(0.001, 0.002) if answers else ProbeResult(None, None)
 
     def _tell(self) -> None:
-        """Say everything, as a real one would to whoever asks."""
+        """Publish this node's member record and endpoints to the shared state."""
         if not self.keys.keys:
             return
         now = self.gossip.clock.monotonic()

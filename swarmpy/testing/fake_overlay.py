@@ -1,4 +1,4 @@
-"""Overlays without a kernel: what was installed, as a machine would keep it."""
+"""A fake overlay that keeps the installed networks in memory instead of in the kernel."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ PUBLIC_KEY = bytes(range(32))
 
 
 class FakeOverlay:
-    """Implements `seams.Overlay` for one machine: it outlives the agent."""
+    """Implements `seams.Overlay` for one host. Its state survives agent restarts."""
 
     def __init__(self, unable: str = "") -> None:
         self._unable = unable
         self.around: list[NodeSubnet] = []
-        """What the machine has ways to. Tests fill it."""
+        """Subnets that the host has routes to. Set by tests."""
         self.networks: dict[str, OverlayNetwork] = {}
-        """By id, as they are now."""
+        """The installed networks by id."""
         self.refused: dict[str, str] = {}
-        """Network id -> why it cannot be made. Tests fill it."""
+        """Network id -> reason why it cannot be created. Set by tests."""
         self.deaf: set[str] = set()
-        """Data addresses of nodes that nothing encrypted gets to. Tests fill it."""
+        """Data-path addresses of nodes that encrypted traffic cannot reach. Set by tests."""
         self.tunnels_task_ports = False
-        """Tests set it."""
+        """Set by tests."""
         self.task_ports: TaskPorts | None = None
-        """As installed last."""
+        """The most recently installed task ports."""
 
     @property
     def unable(self) -> str:

@@ -1,4 +1,4 @@
-"""The ports that a make-believe engine binds: those asked for on the host, then the next ones."""
+"""Port allocation for the fake runtime: host-mode ports as requested, others sequentially."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ FIRST_PORT = 32768
 
 
 class FakePorts:
-    """No port is given twice."""
+    """Allocates host ports and never reuses a dynamic one."""
 
     def __init__(self) -> None:
         self._next = count(FIRST_PORT)
 
     def bind(self, task: Task) -> tuple[PortBinding, ...]:
-        """Return where each port of a task answers."""
+        """Return the host binding for each of the task's ports."""
         return tuple(
             PortBinding(
                 protocol=port.protocol,

@@ -1,7 +1,7 @@
-"""A container engine without containers, on any clock: labels say what each one does.
+"""A fake container runtime that runs on any clock. Labels script each container's behaviour.
 
-It is the machine's, not the agent's: an agent that crashes finds its containers running, one
-whose machine lost power (`crash`) finds them ended. See fake_container.py for the labels.
+Its state belongs to the host. After an agent crash the containers are still running; after a power
+loss (`crash`) they have exited. See fake_container.py for the labels.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ from swarmpy.testing.fake_exec import run_fake
 from swarmpy.testing.fake_ports import FakePorts
 
 GIBIBYTE = 1024**3
-QUESTIONS = ("ready", "alive")  # programs that fake_container.py answers for
+QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implements
 
 
 class FakeRuntime:
-    """Implements `seams.Runtime` for one machine."""
+    """Implements `seams.Runtime` for one host."""
 
     def __init__(
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
     ) -> None:
         self.available = True
-        """Tests set it to False to let the engine stop answering."""
+        """Tests set it to False to make the engine unavailable."""
         self.starts: Counter[str] = Counter()
-        """How often each task's container was started; of a pod's it is "TASK/NAME"."""
+        """Start count per task id, or per "TASK/NAME" for the containers of a pod."""
         self.prepared: dict[str, Dependencies] = {}
-        """What each task's container was made with, or shown last; `made`: out of which task."""
+        """The latest dependencies per task id. `made` holds the tasks themselves."""
         self.made: dict[str, Task] = {}
         self.volumes: dict[str, str] = {}
-        """Id -> name of each volume that a container was made with and nobody removed."""
+        """Id -> name of each volume that was created for a container and not removed."""
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
         self.pulling: dict[str, str] = {}
         self.on_start: Callable[[Task], None] = lambda _task: None
@@ -49,20 +49,20 @@ class FakeRuntime:
         self._resources = Resources(nano_cpus=round(cpus * 1e9), memory_bytes=memory_bytes)
         self._resources.disk_bytes = self.space.total_bytes
         self._containers: dict[tuple[str, str], FakeContainer] = {}
-        """By task and name, in the order they were made in."""
+        """By task id and container name, in creation order."""
         self._ports = FakePorts()
 
-    # --- what tests do to it, and see of it
+    # --- test controls and inspection
 
     def running(self) -> frozenset[str]:
-        """Return the ids of the tasks whose containers run."""
+        """Return the ids of the tasks that have a running container."""
         now = self._clock.monotonic()
         return frozenset(
             task_id for (task_id, _), one in self._containers.items() if one.is_running(now)
         )
 
     def kill(self, task_id: str, code: int = SIGKILL_CODE, container: str = "") -> None:
-        """End a container from outside, as the kernel might."""
+        """Kill a container externally, as the kernel might."""
         self._one(task_id, container).end(self._clock.monotonic(), Exit(code))
 
     def interrupt(self, task_id: str, container: str = "") -> None:
@@ -71,17 +71,17 @@ class FakeRuntime:
         self._one(task_id, container).end(self._clock.monotonic(), ended)
 
     def lose(self, task_id: str, container: str = "") -> None:
-        """Let a container vanish, as when somebody removes it by hand."""
+        """Delete a container without going through the agent, as a user might."""
         one = self._one(task_id, container)
         del self._containers[task_id, one.name]
         one.changed.set()
 
     def crash(self) -> None:
-        """Lose power: every container has ended when the machine is up again."""
+        """Simulate a power loss, which kills every running container."""
         now = self._clock.monotonic()
         for container in self._containers.values():
             if container.is_running(now):
-                container.end(now, Exit(SIGKILL_CODE, error="the machine lost power"))
+                container.end(now, Exit(SIGKILL_CODE, error="the host lost power"))
 
     # --- seams.Runtime
 
@@ -220,7 +220,7 @@ class FakeRuntime:
         self.volumes.pop(volume.id, None)
 
     async def remove_all(self) -> None:
-        """Forget every container."""
+        """Remove every container."""
         for task_id, _ in list(self._containers):
             await self.remove(task_id)
 
@@ -256,7 +256,7 @@ class FakeRuntime:
         now = self._clock.monotonic()
         one = self._seek(task_id, container)
         if one is None or not one.is_running(now):
-            raise WrongState(f"task {task_id} does not run")
+            raise WrongState(f"task {task_id} is not running")
         if len(argv) == 1 and argv[0] in QUESTIONS:
             yield ExecOutput(exited=True, exit_code=0 if one.says(argv[0], now) else 1)
             return
@@ -264,13 +264,13 @@ class FakeRuntime:
             yield output
 
     async def close(self) -> None:
-        """Leave everything as it is."""
+        """Do nothing: containers outlive the agent."""
 
-    # --- inside
+    # --- internals
 
     def _check(self) -> None:
         if not self.available:
-            raise EngineUnavailable(f"the engine of {self._node_id} does not answer")
+            raise EngineUnavailable(f"the engine of {self._node_id} is not responding")
 
     def _of(self, task_id: str) -> list[FakeContainer]:
         return [one for (key, _), one in self._containers.items() if key == task_id]
@@ -293,7 +293,7 @@ class FakeRuntime:
         return one
 
     def _made(self, task: Task) -> list[FakeContainer]:
-        """Return the containers of a task, the first one first; the first tells the ports."""
+        """Build a task's containers. The first main container comes first and has the ports."""
         named = is_pod(task.spec)
         return [
             FakeContainer(

@@ -1,4 +1,4 @@
-"""Fate, as a seed plays it: machines crash, links break, disks fill up; all of it passes."""
+"""Seeded fault injection for the cluster simulation: temporary host, network and disk faults."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 PAUSE_S = (1.0, 10.0)
 LASTS_S = (0.5, 20.0)
 AT_ONCE = 3
-"""Faults that may overlap."""
+"""Maximum number of concurrent faults."""
 
 Fault: TypeAlias = Callable[[], Awaitable[None]]
 
 
 class FaultSchedule:
-    """Makes trouble for a while, then cleans up after itself."""
+    """Injects random faults for a period and reverts each of them."""
 
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
@@ -47,7 +47,7 @@ class FaultSchedule:
         )
 
     async def run(self, seconds: float) -> None:
-        """Make trouble for so long; return when all of it has passed."""
+        """Inject faults for the given duration, then wait until all have been reverted."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + seconds
         async with TaskGroup() as faults:
@@ -76,8 +76,9 @@ class FaultSchedule:
         self._down.discard(node)
 
     async def _black_out(self) -> None:
-        """Cut the power of every manager at one moment: only what is on disks is left. The disks
-        are slow before it, so that something is always on its way to them.
+        """Cut power to all managers at once, so that only synced data survives.
+
+        Their disks are slowed down first to make sure that some writes are in flight.
         """
         managers = [name for name in self._swarm.world.managers if name not in self._down]
         self._down.update(managers)
@@ -94,7 +95,7 @@ class FaultSchedule:
             self._down.discard(name)
 
     async def _isolate(self) -> None:
-        """Cut one node off from all others, perhaps one way only."""
+        """Partition one node from all others, sometimes in one direction only."""
         node, one_way = self._node(), self._rng.random() < 0.3
         others = [name for name in self._swarm.hosts if name != node]
         for other in others:
@@ -154,7 +155,7 @@ class FaultSchedule:
             self._swarm.engine(node, answers=True)
 
     async def _slow_disk(self) -> None:
-        """Slow one disk down, or those of all managers, as when they share a storage."""
+        """Slow down one node's disk, or those of all managers as with shared storage."""
         nodes = [self._node()] if self._rng.random() < 0.5 else self._swarm.world.managers
         for node in nodes:
             self._swarm.slow_disk(node, self._rng.uniform(0.05, 0.5))

@@ -1,13 +1,13 @@
-"""A disk in memory that fails the way disks fail: torn tails, no space, errors, bit rot, slowness.
+"""An in-memory disk with injectable faults: torn writes, ENOSPC, EIO, bit rot and slow syncs.
 
     append ──> unsynced ──sync──> durable
-                  └ crash() keeps any beginning of it, cut at any byte, perhaps with holes
+                  └ crash() keeps a random prefix, cut at any byte, possibly with holes
 
-Where zeros were written ahead and synced, a crash cannot cut the file: there it keeps any of the
-sectors that were written over them, and zeros in the place of the others.
+A crash cannot truncate a region that was preallocated with zeros and synced. There, each
+overwritten sector either survives or reverts to zeros.
 
-Durability is the only thing it is strict about: what `sync` returned for survives, and what a
-crash may take, some seed will take.
+The only guarantee is durability: data covered by a completed `sync` survives. Any other data is
+lost under some seed.
 """
 
 from __future__ import annotations
@@ -22,27 +22,27 @@ from pathlib import Path
 from swarmpy.interfaces import AppendFile, Clock
 
 SECTOR_BYTES = 512
-"""What a disk writes whole or not at all."""
+"""The unit of atomic writes."""
 
 HOLES = 0.3
-"""How often a sector that was not synced is missing, on a disk that garbles."""
+"""Probability that a crash loses an unsynced sector when `garbles` is set."""
 
 
 @dataclass(slots=True)
 class _Inode:
     data: bytearray = field(default_factory=bytearray)
     durable_bytes: int = 0
-    """Of data: a crash changes nothing of them."""
+    """Length of the prefix of `data` that a crash leaves unchanged."""
     durable_size: int = 0
-    """A crash leaves the file at least so long."""
+    """Minimum file size after a crash."""
 
     def settle(self, durable_bytes: int, durable_size: int) -> None:
-        """Note that so much is durable now; a file that was cut meanwhile has less."""
+        """Advance the durable marks, capped at the file size in case it was truncated."""
         self.durable_bytes = max(self.durable_bytes, min(durable_bytes, len(self.data)))
         self.durable_size = max(self.durable_size, min(durable_size, len(self.data)))
 
     def cut(self, size: int) -> None:
-        """Cut the file, durably."""
+        """Truncate the file durably."""
         del self.data[size:]
         self.durable_bytes = self.durable_size = size
 
@@ -52,11 +52,11 @@ class FaultyDisk:
 
     def __init__(self, rng: random.Random, clock: Clock, sync_s: float = 0.0) -> None:
         self.sync_s = sync_s
-        """How long a sync takes; a bad disk takes seconds."""
+        """Duration of a sync. A failing disk can take seconds."""
         self.synced = 0
-        """Syncs so far, of any file."""
+        """Number of completed syncs across all files."""
         self.garbles = False
-        """A crash leaves unsynced bytes not only cut, but with holes."""
+        """Whether a crash also leaves holes in unsynced data, besides truncating it."""
         self._rng = rng
         self._clock = clock
         self._dirs: set[Path] = {Path("/")}
@@ -66,10 +66,10 @@ class FaultyDisk:
         self._off = False
         self._boots = 0
 
-    # --- what tests do to it
+    # --- fault injection
 
     def crash(self) -> None:
-        """Lose power: unsynced bytes go, all or some of them, and open files are dead."""
+        """Simulate a power loss: drop some or all unsynced bytes and invalidate open files."""
         self._boots += 1
         for path in sorted(self._files):
             inode = self._files[path]
@@ -79,7 +79,7 @@ class FaultyDisk:
             inode.cut(len(inode.data))
 
     def switch_off(self) -> None:
-        """Crash, and answer nobody until `switch_on`: a dying process may still try."""
+        """Crash, and fail all I/O until `switch_on`, since a dying process may still write."""
         self.crash()
         self._off = True
 
@@ -87,22 +87,22 @@ class FaultyDisk:
         self._off = False
 
     def fill(self, room_bytes: int = 0) -> None:
-        """Leave room for so many bytes; a write of more fails whole, with ENOSPC."""
+        """Limit the free space. A larger write fails completely with ENOSPC."""
         self._room_bytes = room_bytes
 
     def free(self) -> None:
-        """Make room again."""
+        """Remove the free space limit."""
         self._room_bytes = None
 
     def fail(self) -> None:
-        """Let every write and sync fail with EIO, until `recover`."""
+        """Make every write and sync fail with EIO until `recover` is called."""
         self._fails = True
 
     def recover(self) -> None:
         self._fails = False
 
     def rot(self, path: Path, offset: int) -> None:
-        """Flip one bit of the byte at `offset`, as if it had faded."""
+        """Flip one random bit of the byte at `offset`."""
         self._files[path].data[offset] ^= 1 << self._rng.randrange(8)
 
     # --- seams.Disk
@@ -138,11 +138,12 @@ class FaultyDisk:
         self._check_write(path, 0)
         self._files.pop(path, None)
 
-    # --- inside
+    # --- internals
 
     def _make_holes(self, inode: _Inode, end: int) -> None:
-        """Make holes before `end` in what was not synced: sectors reach a disk in any order, each
-        whole. At the end of a file that was not durably so long, one that is missing makes none.
+        """Zero random unsynced sectors before `end`, since sectors persist in any order.
+
+        If the last sector lies beyond the durable file size, losing it shortens the file instead.
         """
         first = inode.durable_bytes
         if end == first:
@@ -183,7 +184,7 @@ class FaultyDisk:
             self._write_ahead(file)
 
     def _write_ahead(self, file: _OpenFile) -> None:
-        """Write zeros as far as a real disk would: where they find no room, never again."""
+        """Preallocate zeros as the real disk does, and stop for this file once out of space."""
         if self._room_bytes is not None and file.ahead_bytes > self._room_bytes:
             file.ahead_bytes = 0
         self._check_write(file.path, file.ahead_bytes)
@@ -218,12 +219,12 @@ class _OpenFile:
     inode: _Inode
     boot: int
     end: int
-    """Of what was appended."""
+    """Offset of the end of the appended data."""
     ahead_bytes: int
     closed: bool = False
 
     def append(self, data: bytes) -> None:
-        self.disk._append(self, data)  # noqa: SLF001 - two halves of one thing
+        self.disk._append(self, data)  # noqa: SLF001 - part of FaultyDisk
 
     def sync(self) -> asyncio.Future[None]:
         sync = self.disk._sync(self, self.end, len(self.inode.data))  # noqa: SLF001

@@ -1,6 +1,6 @@
-"""Writes what a simulated swarm begins with: the cluster and a row for each of its nodes.
+"""Writes the initial state of a simulated swarm: the cluster object and its nodes.
 
-Joining by token needs TLS and certificates, which virtual time cannot carry; tests/e2e has it.
+Joining by token needs real TLS, which cannot run in virtual time. tests/e2e covers it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None:
-    """Commit them in one transaction; the first host is the founder."""
+    """Create the cluster and its nodes in one transaction. The first host is the first manager."""
     founder, *others = hosts
     keys = first_ring(bytes(KEY_BYTES), int(founder.clock.now() * 1000))
     async with store.update() as tx:

@@ -1,6 +1,7 @@
-"""A web page that says who answers: the demo service where there is no container engine.
+"""A demo HTTP server that reports its hostname and version, for use without a container engine.
 
-PORT, VERSION, GREETING and HOSTNAME come from the environment. Run: python -m swarmpy.testing.hello
+Reads PORT, VERSION, GREETING and HOSTNAME from the environment. Run it with `python -m
+swarmpy.testing.hello`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from types import FrameType
 
 class Page(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    wbufsize = -1  # head and body in one packet: the second would wait 40 ms for an ACK
+    wbufsize = -1  # send headers and body in one packet; a second would wait 40 ms for an ACK
 
     def do_GET(self) -> None:
         greeting = os.environ.get("GREETING", "hello")
@@ -28,7 +29,7 @@ class Page(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002
-        """Say nothing for each request."""
+        """Suppress the access log."""
 
 
 def stop(_: int, __: FrameType | None) -> None:

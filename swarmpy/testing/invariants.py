@@ -1,7 +1,7 @@
-"""What must hold in every swarm at every moment, whatever fails.
+"""Safety invariants that a simulated swarm must satisfy at all times, under any fault.
 
-Checked on every manager after every entry it applies. Nothing is raised here, inside other
-people's code: the story is told, and whoever runs the swarm stops it.
+They are checked on every manager after each applied entry. A violation is recorded in the trace
+instead of being raised inside the code under test; the simulation then stops the run.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from swarmpy.testing.story import Story
 from swarmpy.testing.ticks import Ticks
 
 RunningOn = Callable[[], Mapping[str, frozenset[str]]]
-"""Gives node id -> ids of the tasks whose containers run there now, in truth."""
+"""Returns node id -> ids of the tasks that are actually running on that node."""
 COMPARED_EVERY = 5
-"""Entries between two comparisons of what managers hold: a difference stays, and is found later."""
+"""Entries between comparisons of manager state. A divergence persists, so it is found later."""
 
 
 class Invariants:
-    """One judge for a whole swarm."""
+    """Checks the invariants of one swarm."""
 
     def __init__(self, story: Story, running_on: RunningOn) -> None:
         self._story = story
@@ -50,13 +50,13 @@ class Invariants:
         self.acknowledged_index = 0
 
     def led(self, node_id: str, term: int) -> None:
-        """Hear that a manager leads."""
+        """Record that a manager is the leader in a term."""
         other = self._leader_of_term.setdefault(term, node_id)
         if other != node_id:
-            self._story.blame(f"{other} and {node_id} both led in term {term}")
+            self._story.blame(f"{other} and {node_id} were both leader in term {term}")
 
     def acknowledged(self, node_id: str, index: int, entry: bytes) -> None:
-        """Hear that a write was acknowledged: it must be there for ever."""
+        """Record an acknowledged write, which must never be lost."""
         self.acknowledged_index = max(self.acknowledged_index, index)
         if self._entries.get(index) != _digest(entry):
             self._story.blame(f"{node_id} acknowledged a write that is not entry {index}")
@@ -76,28 +76,30 @@ class Invariants:
                 )
 
     def watched(self, node_id: str, store: Store) -> WatchedStore:
-        """Return `store` as a state machine that is judged at every step."""
+        """Wrap `store` in a state machine that checks the invariants after every entry."""
         store.observers.append(lambda commit: self._committed(node_id, store.view, commit))
         return WatchedStore(node_id, store, self)
 
     def applied(self, node_id: str, store: Store, index: int, entry: bytes) -> None:
-        """Hear what a manager applied, and what it holds now."""
+        """Check an applied entry, and periodically the resulting state, against other managers."""
         digest = _digest(entry)
         if self._entries.setdefault(index, digest) != digest:
-            self._story.blame(f"{node_id} applied another entry {index} than others did")
+            self._story.blame(f"{node_id} applied a different entry at index {index}")
         if index % COMPARED_EVERY == 0:
             self.holds(node_id, store, index)
 
     def holds(self, node_id: str, store: Store, index: int) -> None:
-        """Hear that a manager stands at an index."""
+        """Check that a manager's state at an index equals that of the other managers."""
         digest = _digest(*store.as_bytes())
         self._story.tell("applied", node=node_id, index=index, state=digest)
         if self._states.setdefault(index, digest) != digest:
-            self._story.blame(f"{node_id} holds other bytes at index {index} than others do")
+            self._story.blame(f"{node_id} has divergent state at index {index}")
 
     def _committed(self, node_id: str, view: View, commit: Commit) -> None:
-        """Judge what a commit made true. Who is the first at an index judges for all: the others
-        will hold the same bytes, and by then containers are further on.
+        """Check the state after a commit.
+
+        Only the first manager to reach an index is checked. The others will have identical state,
+        and the containers will have changed by the time they apply it.
         """
         if commit.index <= self._judged_index:
             return
@@ -119,7 +121,7 @@ class Invariants:
 
 
 class WatchedStore:
-    """Implements `seams.StateMachine`: a store whose every step is judged."""
+    """Implements `seams.StateMachine` by wrapping a store with invariant checks."""
 
     def __init__(self, node_id: str, store: Store, invariants: Invariants) -> None:
         self._node_id = node_id
@@ -141,7 +143,7 @@ class WatchedStore:
         self._invariants.holds(self._node_id, self._store, self._store.index)
 
     def proposing(self, propose: Callable[[bytes], Awaitable[int]]) -> _Propose:
-        """Return `propose` with its acknowledgements judged."""
+        """Wrap `propose` so that each acknowledgement is checked."""
 
         async def judged(entry: bytes) -> int:
             index = await propose(entry)
@@ -155,19 +157,20 @@ _Propose = Callable[[bytes], Awaitable[int]]
 
 
 def what_went_back(old: Task, new: Task) -> list[str]:
-    """Return what of a task moved in a direction it cannot."""
+    """Return the illegal transitions between two versions of a task."""
     wrong = []
     if new.status.state < old.status.state:
         wrong.append(f"was {_name(old.status.state)} and became {_name(new.status.state)}")
     if new.desired_state < old.desired_state:
-        wrong.append(f"shall be {_name(new.desired_state)} after {_name(old.desired_state)}")
+        before, after = _name(old.desired_state), _name(new.desired_state)
+        wrong.append(f"changed its desired state from {before} back to {after}")
     if old.node_id and new.node_id != old.node_id:
         wrong.append(f"moved from {old.node_id} to {new.node_id}")
     return wrong
 
 
 def overfull(view: View) -> list[str]:
-    """Return the nodes that more is reserved on than they have."""
+    """Return a violation for each node whose reservations exceed its resources."""
     cpus: defaultdict[str, int] = defaultdict(int)
     memory: defaultdict[str, int] = defaultdict(int)
     generic: defaultdict[tuple[str, str], int] = defaultdict(int)
@@ -178,7 +181,7 @@ def overfull(view: View) -> list[str]:
             cpus[task.node_id] += reservations_of(task.spec).nano_cpus
             memory[task.node_id] += reservations_of(task.spec).memory_bytes
     return [
-        f"node {node.id} is overfull"
+        f"node {node.id} is overcommitted"
         for node in view.nodes
         if cpus[node.id] > node.description.resources.nano_cpus
         or memory[node.id] > node.description.resources.memory_bytes
@@ -192,9 +195,9 @@ def overfull(view: View) -> list[str]:
 
 
 def misplaced(view: View, running_on: Mapping[str, frozenset[str]]) -> list[str]:
-    """Return the tasks that run where they were not assigned."""
+    """Return a violation for each task that runs on a node it is not assigned to."""
     return [
-        f"task {task_id} of node {task.node_id or 'nobody'} runs on {node_id}"
+        f"task {task_id} of node {task.node_id or '(unassigned)'} runs on {node_id}"
         for node_id, task_ids in running_on.items()
         for task_id in sorted(task_ids)
         if (task := view.tasks.find(task_id)) is not None and task.node_id != node_id

@@ -1,13 +1,12 @@
-"""Was there one order of all operations that explains what every client saw?
+"""Linearizability checker for histories of register operations.
 
-A history is linearizable when each operation can be given one moment between its invocation
-and its completion such that a single register, taking them in that order, answers the same.
-Keys are independent, so each is searched alone. The search takes every operation that may
-come next, remembers each (set of operations done, value) it has been to, and so never looks
-twice. Source: Wing, Gong 1993; Lowe 2017; Kingsbury's Knossos and Athalye's Porcupine.
+A history is linearizable if each operation can be assigned a point between its invocation and its
+completion such that a single register, executing them in that order, returns the same results. Keys
+are independent and are checked separately. The search tries every operation that can come next and
+memoizes each (linearized operations, value) state. Source: Wing, Gong 1993; Lowe 2017; Kingsbury's
+Knossos and Athalye's Porcupine.
 
-An operation whose outcome is unknown may have happened at any time after its invocation, or
-never.
+An operation with an unknown outcome may take effect at any time after its invocation, or never.
 """
 
 from __future__ import annotations
@@ -18,26 +17,28 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 Value: TypeAlias = int | None
-"""What a register holds; None until the first write."""
+"""A register's value; None until the first write."""
 
 FOREVER = float("inf")
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """What one client did to one key, and what it was told."""
+    """One client operation on one key, with its result."""
 
     kind: Literal["read", "write", "swap"]
-    """A swap writes `value` if the register holds `expected`; it sees what was there."""
+    """A swap is a compare-and-swap: it writes `value` if the register holds `expected`, and returns
+    the previous value.
+    """
     key: str
     value: Value = None
-    """What is written."""
+    """The value to write."""
     expected: Value = None
     seen: Value = None
-    """What a read or a swap was told the register held; of no meaning while unknown."""
+    """The value that a read or swap returned. Meaningless if the outcome is unknown."""
     invoked: float = 0.0
     completed: float = FOREVER
-    """FOREVER: the outcome is unknown."""
+    """FOREVER if the outcome is unknown."""
 
     @property
     def is_known(self) -> bool:
@@ -55,19 +56,19 @@ class Operation:
 
 
 def why_not_linearizable(history: Iterable[Operation]) -> str:
-    """Return which operations no order explains; "" when the history is linearizable."""
+    """Describe the operations that cannot be ordered, or return "" if it is linearizable."""
     by_key: dict[str, list[Operation]] = defaultdict(list)
     for operation in history:
         by_key[operation.key].append(operation)
     for key in sorted(by_key):
         stuck = _search(_relevant(by_key[key]))
         if stuck:
-            return f"no order explains: {'; '.join(map(str, stuck))}"
+            return f"not linearizable: {'; '.join(map(str, stuck))}"
     return ""
 
 
 def after(operation: Operation, value: Value) -> tuple[bool, Value]:
-    """Return whether an operation may meet `value`, and what it leaves behind."""
+    """Return whether the operation is consistent with `value`, and the value after it."""
     if operation.kind == "write":
         return True, operation.value
     if operation.is_known and operation.seen != value:
@@ -78,10 +79,10 @@ def after(operation: Operation, value: Value) -> tuple[bool, Value]:
 
 
 def _relevant(operations: Sequence[Operation]) -> list[Operation]:
-    """Return the operations in order of invocation, without unknown ones that nobody noticed.
+    """Sort the operations by invocation, dropping unobserved ones of unknown outcome.
 
-    What an unknown operation wrote and no other one met needs not have happened: between it
-    and the next write there was nobody to tell. That keeps the search small.
+    If no other operation observed the written value, the write can be assumed not to have happened.
+    This keeps the search small.
     """
     noticed: set[Value] = {o.seen for o in operations if o.is_known and o.kind != "write"}
     unknown = [o for o in operations if not o.is_known and o.kind != "read"]
@@ -96,7 +97,7 @@ def _relevant(operations: Sequence[Operation]) -> list[Operation]:
 
 
 def _search(operations: Sequence[Operation]) -> list[Operation]:
-    """Return what cannot be placed next after the longest order found; [] when all can."""
+    """Return the operations that cannot extend the longest valid order, or [] on success."""
     known = sum(1 << n for n, operation in enumerate(operations) if operation.is_known)
     start: tuple[int, Value] = (0, None)
     seen, stack = {start}, [start]
@@ -117,7 +118,7 @@ def _search(operations: Sequence[Operation]) -> list[Operation]:
 
 
 def _may_be_next(operations: Sequence[Operation], done: int) -> list[int]:
-    """Return the operations that began before any that is not done ended."""
+    """Return the pending operations invoked before any other pending operation completed."""
     begun: list[int] = []
     first_end = FOREVER
     for number, operation in enumerate(operations):

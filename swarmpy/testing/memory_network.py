@@ -1,12 +1,13 @@
-"""Hosts and the links between them, in memory: slow, lossy, cut one way or both, crashed.
+"""An in-memory network with injectable latency, packet loss, partitions and host crashes.
 
-What travels is a `Connection`: reliable and in order while it lasts, as TCP is. So a lost
-packet is a late one (it is sent again), a cut link holds back what is sent until it heals, and
-a connection that hears nothing for `detection_s` breaks on both sides, as keepalive does it.
+Hosts communicate over a `Connection`, which is reliable and ordered like TCP. Packet loss therefore
+appears as retransmission delay, and a partition holds messages until it heals. A connection that is
+silent for `detection_s` breaks at both ends, as with keepalive.
 
-                 cut heals in time         nobody answers for detection_s
-    sent ──> held ─────────────> delivered, in order
-              └────────────────────────────────> on_close at both ends
+                 partition heals in time
+    sent ──> held ─────────────────────────> delivered, in order
+              └────────────────────────────> on_close at both ends
+                 silent for detection_s
 """
 
 from __future__ import annotations
@@ -21,20 +22,20 @@ from swarmpy.rpc.address import split_address
 from swarmpy.testing.connection import Connection, Socket
 
 DETECTION_S = 15.0
-"""How long a silent connection is believed in: what rpc/grpc_transport.py asks of keepalive."""
+"""Time until a silent connection is considered dead. Matches the gRPC keepalive settings."""
 
 CONNECT_TIMEOUT_S = 5.0
-"""How long one waits for a host that does not answer at all, unless one says otherwise."""
+"""Default timeout for connecting to an unresponsive host."""
 
 RETRANSMIT_S = 0.2
-"""What the loss of one packet costs; twice that for the second loss, and so on."""
+"""Delay caused by the first loss of a packet. It doubles with each further loss."""
 
 RETRANSMISSIONS = 5
-"""Losses in a row after which the next one arrives all the same."""
+"""Maximum number of consecutive losses of one packet."""
 
 
 class ConnectFailed(ConnectionError):
-    """No connection: nothing listens there, or nothing answered in time."""
+    """The connection was refused or timed out."""
 
 
 @dataclass(slots=True)
@@ -46,7 +47,7 @@ class Link:
     loss: float = 0.0
     cut: bool = False
     cut_count: int = 0
-    """How often it was cut: tells a check that a heal came in between."""
+    """Number of times the link was cut. Lets a timer detect that it healed in between."""
 
 
 @dataclass(slots=True)
@@ -57,7 +58,7 @@ class Host:
 
 
 class MemoryNetwork:
-    """Every host a test has; one random source decides all delays and losses."""
+    """All hosts of a test. One RNG determines every delay and loss."""
 
     def __init__(self, rng: random.Random, detection_s: float = DETECTION_S) -> None:
         self.detection_s = detection_s
@@ -66,14 +67,14 @@ class MemoryNetwork:
         self._links: dict[tuple[str, str], Link] = {}
         self._connections: dict[Connection, None] = {}
 
-    # --- what tests do to it
+    # --- setup and fault injection
 
     def add_host(self, name: str) -> None:
-        assert name not in self._hosts, f"there is a host {name} already"
+        assert name not in self._hosts, f"host {name} already exists"
         self._hosts[name] = Host(name)
 
     def partition(self, a: str, b: str, *, one_way: bool = False) -> None:
-        """Let nothing pass from `a` to `b`, nor back unless `one_way`."""
+        """Block traffic from `a` to `b`, and also from `b` to `a` unless `one_way` is set."""
         for pair in self._pairs(a, b, one_way=one_way):
             link = self._link(*pair)
             if not link.cut:
@@ -82,11 +83,11 @@ class MemoryNetwork:
                 self._watch_for_silence(pair, link.cut_count)
 
     def heal(self) -> None:
-        """Make every link fast and whole again; what was held back is delivered."""
+        """Clear the faults on all links and deliver the messages that were held back."""
         self._mend(list(self._links))
 
     def mend(self, a: str, b: str) -> None:
-        """Do the same for the link between two hosts."""
+        """Clear the faults on the link between two hosts."""
         self._mend(self._pairs(a, b, one_way=False))
 
     def slow(self, a: str, b: str, extra_s: float) -> None:
@@ -95,13 +96,13 @@ class MemoryNetwork:
             self._link(*pair).extra_s = extra_s
 
     def lose(self, a: str, b: str, probability: float) -> None:
-        """Lose each packet between two hosts with this probability; it is sent again."""
+        """Drop packets between two hosts with this probability. They are retransmitted."""
         assert 0.0 <= probability < 1.0, probability
         for pair in self._pairs(a, b, one_way=False):
             self._link(*pair).loss = probability
 
     def crash(self, name: str) -> None:
-        """Switch a host off: it says nothing more, so others notice by silence."""
+        """Power off a host. Its peers only notice after `detection_s`."""
         host = self._hosts[name]
         host.up = False
         host.listeners.clear()
@@ -111,7 +112,7 @@ class MemoryNetwork:
                 asyncio.get_running_loop().call_later(self.detection_s, connection.break_off)
 
     def hang_up(self, name: str) -> None:
-        """Let whoever speaks on a host go: others hear so at once, for the host still answers."""
+        """Simulate a process exit. The host stays up, so peers see a reset immediately."""
         self._hosts[name].listeners.clear()
         for connection in list(self._connections):
             if name in connection.hosts:
@@ -120,14 +121,14 @@ class MemoryNetwork:
                 asyncio.get_running_loop().call_later(delay_s, connection.break_off)
 
     def restart(self, name: str) -> None:
-        """Switch a host on; it knows none of its old connections and says so when asked."""
+        """Power on a host and reset the connections from before its crash."""
         self._hosts[name].up = True
         for connection in list(self._connections):
             if name in connection.hosts:
                 delay_s = self.delay_s(*connection.hosts)
                 asyncio.get_running_loop().call_later(delay_s, connection.break_off)
 
-    # --- what those who speak over it use
+    # --- socket API
 
     async def connect(
         self, local: str, address: str, timeout_s: float = CONNECT_TIMEOUT_S
@@ -135,24 +136,25 @@ class MemoryNetwork:
         """Open a connection to "host:port".
 
         Raises:
-            ConnectFailed: at once when nothing listens there, else after `timeout_s`.
+            ConnectFailed: immediately if nothing is listening, or after `timeout_s` if the host is
+                unreachable.
         """
         remote, port = split_address(address)
         round_trip_s = self.delay_s(local, remote) + self.delay_s(remote, local)
         if not self.passes(local, remote) or not self.passes(remote, local):
             await asyncio.sleep(timeout_s)
-            raise ConnectFailed(f"{address} does not answer")
+            raise ConnectFailed(f"connection to {address} timed out")
         await asyncio.sleep(round_trip_s)
         accept = self._hosts[remote].listeners.get(port) if remote in self._hosts else None
         if accept is None or not self.passes(local, remote):
-            raise ConnectFailed(f"nothing listens at {address}")
+            raise ConnectFailed(f"connection to {address} refused")
         connection = Connection(self, local, remote)
         self._connections[connection] = None
         accept(connection.sockets[1])
         return connection.sockets[0]
 
     def listen(self, address: str, accept: Callable[[Socket], None]) -> Callable[[], None]:
-        """Call `accept` with each new connection until the function returned is called.
+        """Call `accept` for each new connection. Return a function that stops listening.
 
         Raises:
             OSError: EADDRINUSE.
@@ -170,14 +172,14 @@ class MemoryNetwork:
         return close
 
     def passes(self, source: str, target: str) -> bool:
-        """Say whether a packet sent now arrives."""
+        """Return whether a packet sent now would arrive."""
         ends = (self._hosts.get(source), self._hosts.get(target))
         if not all(host is not None and host.up for host in ends):
             return False
         return source == target or not self._link(source, target).cut
 
     def delay_s(self, source: str, target: str) -> float:
-        """Draw how long the next message takes, with what losses cost it."""
+        """Return a random delay for the next message, including retransmissions."""
         if source == target:
             return 0.0
         link = self._link(source, target)
@@ -191,7 +193,7 @@ class MemoryNetwork:
     def forget(self, connection: Connection) -> None:
         self._connections.pop(connection, None)
 
-    # --- inside
+    # --- internals
 
     def _mend(self, pairs: Iterable[tuple[str, str]]) -> None:
         for pair in pairs:

@@ -1,4 +1,4 @@
-"""Links between managers over the memory network, for Raft."""
+"""Raft peer links over the in-memory network."""
 
 from __future__ import annotations
 
@@ -11,23 +11,25 @@ from swarmpy.testing.connection import Socket
 from swarmpy.testing.memory_network import ConnectFailed, MemoryNetwork
 
 REDIAL_S = 0.5
-"""Between two attempts to reach a peer. Lower finds it sooner and knocks more often."""
+"""Interval between dial attempts. A lower value reconnects sooner but dials more often."""
 
 PATIENCE_S = 2.0
-"""How long the lesser id waits to be dialled before it dials."""
+"""How long the node with the lower id waits for an inbound link before it dials."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Link:
     socket: Socket
     preferred: bool
-    """The greater id dialled it."""
+    """Whether the node with the higher id dialled it."""
     over: asyncio.Event
 
 
 class MemoryPeerNetwork:
-    """Implements `seams.PeerNetwork`. The node with the greater id dials; the other does too when
-    no link comes. Until the first `set_peers` everybody is let in, as the real one does it.
+    """Implements `seams.PeerNetwork`.
+
+    The node with the higher id dials first, and the other dials if no link comes up. As in the real
+    implementation, all peers are accepted until the first `set_peers`.
     """
 
     def __init__(self, network: MemoryNetwork, node_id: str, address: str) -> None:
@@ -106,7 +108,7 @@ class MemoryPeerNetwork:
         self._take(peer, socket, preferred=preferred)
 
     def _accept(self, socket: Socket) -> None:
-        """Wait for the caller's name, which comes first; who is not wanted is hung up on."""
+        """Read the peer's id from its first message, and disconnect it if it is not allowed."""
 
         def on_name(name: str) -> None:
             if not self._is_wanted(name):
@@ -122,7 +124,7 @@ class MemoryPeerNetwork:
     # --- links
 
     def _take(self, peer: str, socket: Socket, *, preferred: bool) -> None:
-        """Make a connection the one link to a peer, unless a better one is there."""
+        """Use the connection as the link to a peer, unless a preferred link already exists."""
         old = self._links.get(peer)
         if old is not None and old.preferred and not preferred:
             socket.close()

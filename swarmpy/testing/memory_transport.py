@@ -1,7 +1,7 @@
-"""gRPC over the memory network: generated stubs and servicers work on it unchanged.
+"""gRPC over the in-memory network. Generated stubs and servicers work on it unchanged.
 
-Each call is a connection of its own. It dies with its network, and it carries who calls, as
-a certificate would.
+Each call uses its own connection, fails when that connection breaks, and carries the caller's
+identity in place of a client certificate.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from swarmpy.testing.rpc_frames import Begin, pairs
 from swarmpy.testing.rpc_server import MemoryServer
 
 GRPC_CONNECT_S = 20.0
-"""How long gRPC tries to reach a host that does not answer."""
+"""gRPC's timeout for connecting to an unresponsive host."""
 
 
 class MemoryTransport:
     """Implements `seams.Transport` for one host."""
 
     identity_version = 0
-    """Channels ask for the identity at every call, so they never become outdated."""
+    """Constant, because channels read the current identity on every call."""
 
     def __init__(self, network: MemoryNetwork, host: str, identity: Callable[[], Peer]) -> None:
-        """`identity` is asked at every call: a node may get another role."""
+        """`identity` is called for every RPC, because a node's role can change."""
         self._network = network
         self._host = host
         self._identity = identity
@@ -73,7 +73,7 @@ class _Listening:
 
 
 class MemoryChannel:
-    """Stands where generated stubs want a grpc.aio.Channel."""
+    """A substitute for grpc.aio.Channel in generated stubs."""
 
     def __init__(
         self, network: MemoryNetwork, host: str, address: str, identity: Callable[[], Peer]
@@ -101,7 +101,7 @@ class MemoryChannel:
         return self._caller(path, (True, True), *serializers, **options)
 
     async def close(self, grace: float | None = None) -> None:
-        """Cancel every call under way, after the grace if there is one."""
+        """Cancel all active calls, after the grace period if one is given."""
         if self._calls and grace:
             await asyncio.sleep(grace)
         self._closed = True
@@ -117,10 +117,10 @@ class MemoryChannel:
     async def __aexit__(self, *_error: object) -> None:
         await self.close()
 
-    # --- is somebody there?
+    # --- connectivity state
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
-        """Return how it stood when it was last tried; each question after a failure tries anew."""
+        """Return the last known state. After a failure, the next call can reconnect."""
         state = self._state
         if try_to_connect and state is grpc.ChannelConnectivity.IDLE:
             self._move_to(grpc.ChannelConnectivity.CONNECTING)
@@ -135,7 +135,7 @@ class MemoryChannel:
             await self._state_changed.wait()
 
     async def channel_ready(self) -> None:
-        """Return once the server answers; try for as long as it takes."""
+        """Wait until the server is reachable, retrying indefinitely."""
         while (state := self.get_state(try_to_connect=True)) is not grpc.ChannelConnectivity.READY:
             if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
                 await asyncio.sleep(1.0)

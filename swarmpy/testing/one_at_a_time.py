@@ -1,4 +1,4 @@
-"""What must hold of stateful services in every simulated swarm, and the volume that they use."""
+"""Invariants for stateful services: at most one running task per name, on its volume's node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from swarmpy.store.store import Store
 from swarmpy.store.view import View
 
 DATA = "data"
-"""The name of a volume for each slot that mounts it."""
+"""Name of the per-slot volume that stateful services mount in simulations."""
 
 
 async def declare_data(store: Store) -> None:
@@ -23,7 +23,7 @@ async def declare_data(store: Store) -> None:
 
 
 def twice_by_name(view: View, running_on: Mapping[str, frozenset[str]]) -> Iterator[str]:
-    """Yield each name under which two containers run, in truth."""
+    """Yield a violation for each task name that has more than one running container."""
     running: defaultdict[str, list[str]] = defaultdict(list)
     for node_id, task_ids in running_on.items():
         for task_id in task_ids:
@@ -36,11 +36,11 @@ def twice_by_name(view: View, running_on: Mapping[str, frozenset[str]]) -> Itera
 
 
 def away_from_volumes(view: View) -> Iterator[str]:
-    """Yield each task that is, or may be, on another node than its volume."""
+    """Yield a violation for each live task assigned to a node that lacks its volume."""
     for volume in view.volumes:
         if not is_bound(volume):
             continue
         for task in view.tasks.by("service_id", volume.service_id):
             is_its_own = volume.id in task.volumes.values() and is_live(task) and has_node(task)
             if is_its_own and task.node_id not in volume.node_ids:
-                yield f"task {task.id} is on {task.node_id}, {volume.spec.name} is not"
+                yield f"task {task.id} is on {task.node_id}, which lacks {volume.spec.name}"

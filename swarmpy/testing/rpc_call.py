@@ -1,4 +1,4 @@
-"""The client's end of a call in memory, with the face of grpc.aio's call objects."""
+"""The client side of an in-memory RPC, compatible with grpc.aio's call objects."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ EXPIRED = Status(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """How one method's messages become bytes and back."""
+    """A method's serializers and streaming type."""
 
     serialize: Callable[[Any], bytes]
     deserialize: Callable[[bytes], Any]
@@ -39,8 +39,8 @@ class Method:
 
 
 class Call:
-    """One call, from the moment it is made. Await it, iterate it, or read and write it, as the
-    kind of its method allows; it behaves as grpc.aio's does.
+    """One RPC. Like a grpc.aio call, it can be awaited, iterated, or read and written, depending on
+    the method's streaming type.
     """
 
     def __init__(
@@ -66,14 +66,14 @@ class Call:
         self._tasks = [self._loop.create_task(self._open())]
 
     def feed(self, requests: Any) -> None:
-        """Send one message, or everything of an iterator, and then that it was the last."""
+        """Send one request, or all requests from an iterator, and then half-close the stream."""
         if self._method.streams_requests:
             feeding = self._write_all(requests)
         else:
             feeding = self._write_one(requests)
         self._tasks.append(self._loop.create_task(feeding))
 
-    # --- what grpc.aio's calls promise
+    # --- grpc.aio call interface
 
     def done(self) -> bool:
         return self._over.done()
@@ -82,7 +82,7 @@ class Call:
         return self._over.done() and self._over.result().code is grpc.StatusCode.CANCELLED
 
     def cancel(self) -> bool:
-        """End it here and let the server know; False when it was over."""
+        """Cancel the call and notify the server. Return False if it had already finished."""
         return self._end_here(CANCELLED)
 
     def time_remaining(self) -> float | None:
@@ -107,7 +107,7 @@ class Call:
         return grpc.aio.Metadata(*self._initial_metadata)
 
     async def wait_for_connection(self) -> None:
-        """Return once the server has the call. Raises AioRpcError when it cannot have it."""
+        """Wait until the call is connected. Raises AioRpcError if the connection fails."""
         await self._connected.wait()
         if self._socket is None:
             self._raise_unless_ok()
@@ -125,7 +125,7 @@ class Call:
         return await self._next()
 
     async def write(self, request: Any) -> None:
-        """Send a request. Raises AioRpcError, or InvalidStateError when the call is over."""
+        """Send a request. Raises AioRpcError, or InvalidStateError if the call has finished."""
         if self.done() or self._writes_over:
             raise asyncio.InvalidStateError("RPC already finished.")
         await self._or_cancel(self._write(request))
@@ -137,10 +137,10 @@ class Call:
         await self._connected.wait()
         self._send(NoMoreRequests())
 
-    # --- inside
+    # --- internals
 
     def _use(self, style: str) -> None:
-        """Refuse what grpc.aio refuses: to mix two ways of reading one call."""
+        """Reject mixing iteration and `read` on one call, as grpc.aio does."""
         if self._style not in {"", style}:
             raise grpc.aio.UsageError("The iterator and read/write APIs may not be mixed.")
         self._style = style
@@ -165,13 +165,13 @@ class Call:
             case Status():
                 self._end(frame)
             case _:
-                raise AssertionError(f"a server does not say {frame}")
+                raise AssertionError(f"unexpected frame from the server: {frame}")
 
     def _broken(self) -> None:
         self._end(Status(grpc.StatusCode.UNAVAILABLE, "the connection to the server broke"))
 
     def _end_here(self, status: Status) -> bool:
-        """End it by this end's will: what was not read yet is lost."""
+        """Finish the call locally and discard unread responses."""
         self._inbox.end(forget=not self.done())
         return self._end(status)
 
@@ -226,15 +226,15 @@ class Call:
         await self.done_writing()
 
     async def _response(self) -> Any:
-        """Return the one response of a method that does not stream them."""
+        """Return the response of a unary-response method."""
         data = await self._or_cancel(self._inbox.get())
         await self._or_cancel(asyncio.shield(self._over))
         self._raise_unless_ok()
-        assert data is not None, f"{self._begin.method} ended well without a response"
+        assert data is not None, f"{self._begin.method} succeeded without a response"
         return self._method.deserialize(data)
 
     async def _or_cancel(self, waiting: Awaitable[Any]) -> Any:
-        """Await; when whoever awaits is cancelled, so is the call."""
+        """Await `waiting`, and cancel the call if the awaiting task is cancelled."""
         try:
             return await waiting
         except asyncio.CancelledError:

@@ -1,4 +1,4 @@
-"""What a handler sees of its call in memory: the face of grpc.aio.ServicerContext."""
+"""The handler's context for an in-memory RPC, compatible with grpc.aio.ServicerContext."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from swarmpy.testing.rpc_frames import (
 
 
 class CallContext:
-    """One call, as its handler sees it."""
+    """The server-side state of one call."""
 
     def __init__(self, begin: Begin, socket: Socket) -> None:
         self.inbox = Inbox()
         self.gone = False
-        """The caller does not wait any more."""
+        """Whether the client has cancelled or disconnected."""
         self._begin = begin
         self._socket = socket
         self._outbox = Outbox(socket.send)
@@ -42,10 +42,10 @@ class CallContext:
         self._finished = False
         self._done_callbacks: list[Callable[[Any], None]] = []
 
-    # --- for the server
+    # --- used by the server
 
     def use(self, handler: Any) -> None:
-        """Say who answers: its serializers make messages of bytes."""
+        """Set the method handler, whose serializers encode and decode the messages."""
         self._handler = handler
 
     def ended_with(self) -> Status:
@@ -62,7 +62,7 @@ class CallContext:
         while (request := await self.read()) is not END_OF_STREAM:
             yield request
 
-    # --- what grpc.aio promises to handlers
+    # --- grpc.aio.ServicerContext interface
 
     async def read(self) -> Any:
         """Return the next request, or grpc.aio.EOF after the last."""
@@ -73,10 +73,10 @@ class CallContext:
         return data if deserialize is None else deserialize(data)
 
     async def write(self, message: Any) -> None:
-        """Send a response; wait while the caller is too far behind.
+        """Send a response, waiting while the flow-control window is full.
 
         Raises:
-            grpc.aio.UsageError: the call is over.
+            grpc.aio.UsageError: the call has finished.
         """
         serialize = self._handler.response_serializer
         data = message if serialize is None else serialize(message)
@@ -89,8 +89,8 @@ class CallContext:
         details: str = "",
         trailing_metadata: Iterable[tuple[str, str | bytes]] = (),
     ) -> NoReturn:
-        """End the call with an error."""
-        assert code is not grpc.StatusCode.OK, "an error is not OK"
+        """Abort the call with an error status."""
+        assert code is not grpc.StatusCode.OK, "cannot abort with status OK"
         self._code, self._details = code, details
         self._trailing_metadata = pairs(trailing_metadata) or self._trailing_metadata
         raise grpc.aio.AbortError("Locally aborted.")

@@ -1,4 +1,4 @@
-"""What the two ends of a call in memory say to each other: gRPC's life of a call, as values."""
+"""The frames and flow control of in-memory RPCs, modelled on the gRPC call lifecycle."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from swarmpy.rpc.peer import Peer
 
 Metadata: TypeAlias = tuple[tuple[str, str | bytes], ...]
 
-END_OF_STREAM: Any = grpc.aio.EOF  # type: ignore[attr-defined]  # the stubs forgot it
-"""What `read` returns after the last message."""
+END_OF_STREAM: Any = grpc.aio.EOF  # type: ignore[attr-defined]  # missing from the type stubs
+"""Returned by `read` after the last message."""
 
 WINDOW = 64
-"""Messages a writer may be ahead of the reader; then it waits, as HTTP/2 makes it wait."""
+"""Maximum number of unread messages before a writer blocks, as in HTTP/2 flow control."""
 
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """The first frame: which method, for whom, and how long the caller will wait."""
+    """The first frame of a call: its method, metadata, caller identity and timeout."""
 
     method: str
     metadata: Metadata
@@ -35,12 +35,12 @@ class Begin:
 class Message:
     data: bytes
     read: Callable[[], None]
-    """Called once the other end has read it: the writer may send another."""
+    """Called when the receiver has read the message, to release the sender's window."""
 
 
 @dataclass(frozen=True, slots=True)
 class NoMoreRequests:
-    """The client has written its last."""
+    """The client has half-closed the stream."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class InitialMetadata:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """How a call ended; the server's last frame."""
+    """The final status of a call, and the server's last frame."""
 
     code: grpc.StatusCode
     details: str = ""
@@ -70,7 +70,7 @@ Frame: TypeAlias = Begin | Message | NoMoreRequests | InitialMetadata | Status
 
 
 class Inbox:
-    """Messages that came and were not read yet; then the end."""
+    """A queue of received, unread messages, followed by the end of the stream."""
 
     def __init__(self) -> None:
         self._messages: deque[Message] = deque()
@@ -82,7 +82,7 @@ class Inbox:
         self._wake.set()
 
     def end(self, *, forget: bool = False) -> None:
-        """Let readers know that no more comes; with `forget`, nor what was not read yet."""
+        """Mark the end of the stream. With `forget`, also discard unread messages."""
         self._ended = True
         if forget:
             self._messages.clear()
@@ -101,14 +101,14 @@ class Inbox:
 
 
 class Outbox:
-    """Writes messages, at most WINDOW ahead of who reads them."""
+    """Sends messages, with at most WINDOW of them unread."""
 
     def __init__(self, send: Callable[[Frame], bool]) -> None:
         self._send = send
         self._room = asyncio.Semaphore(WINDOW)
 
     async def put(self, data: bytes) -> bool:
-        """Return False when the connection is over."""
+        """Send a message. Return False if the connection is closed."""
         await self._room.acquire()
         return self._send(Message(data, self._room.release))
 

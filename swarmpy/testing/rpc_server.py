@@ -1,4 +1,4 @@
-"""The server's end of calls in memory: takes grpc.aio's servicers and interceptors as they are."""
+"""The server side of in-memory RPCs. It accepts unmodified grpc.aio servicers and interceptors."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ STOPPED = Status(grpc.StatusCode.UNAVAILABLE, "the server stopped")
 
 
 class CallDetails(NamedTuple):
-    """What interceptors may know before a call begins."""
+    """The call details that interceptors receive."""
 
     method: str
     invocation_metadata: Metadata
 
 
 class MemoryServer:
-    """Stands where `add_...Servicer_to_server` wants a grpc.aio.Server."""
+    """A substitute for grpc.aio.Server in `add_...Servicer_to_server`."""
 
     def __init__(self, interceptors: Sequence[grpc.aio.ServerInterceptor[Any, Any]]) -> None:
         self._interceptors = interceptors
@@ -43,10 +43,10 @@ class MemoryServer:
         """Do nothing: generated code adds the same handlers as generic ones too."""
 
     def accept(self, socket: Socket) -> None:
-        """Answer the call that a new connection is made for."""
+        """Serve the call on a new connection."""
 
         def on_begin(frame: Frame) -> None:
-            assert isinstance(frame, Begin), f"a call does not begin with {frame}"
+            assert isinstance(frame, Begin), f"unexpected first frame: {frame}"
             context = CallContext(frame, socket)
             task = asyncio.get_running_loop().create_task(self._serve(frame, context, socket))
             self._calls[task] = None
@@ -57,7 +57,7 @@ class MemoryServer:
         socket.on_message = on_begin
 
     async def stop(self, grace_s: float) -> None:
-        """Let calls end within the grace, then cancel them."""
+        """Wait up to `grace_s` for calls to finish, then cancel the rest."""
         self.stopping = True
         if self._calls and grace_s > 0:
             await asyncio.wait(list(self._calls), timeout=grace_s)
@@ -74,9 +74,10 @@ class MemoryServer:
         except grpc.aio.AbortError:
             status = context.aborted_with()
         except asyncio.CancelledError:
-            # The caller went, or this server stops: what the handler says now nobody hears.
+            # The client disconnected or the server is stopping, so the handler's result is not
+            # needed.
             return
-        except Exception as error:  # noqa: BLE001 - the shell around handlers, as gRPC has one
+        except Exception as error:  # noqa: BLE001 - gRPC also catches all handler errors
             status = Status(grpc.StatusCode.UNKNOWN, f"Unexpected {type(error)}: {error}")
             self._tell_of_bug(begin, error)
         finally:
@@ -136,7 +137,7 @@ def _feed(context: CallContext, frame: Frame) -> None:
         case NoMoreRequests():
             context.inbox.end()
         case _:
-            raise AssertionError(f"a client does not say {frame}")
+            raise AssertionError(f"unexpected frame from the client: {frame}")
 
 
 def _caller_gone(context: CallContext, task: asyncio.Task[None]) -> None:

@@ -1,4 +1,4 @@
-"""Runs one seed from beginning to end: start, trouble, quiet, judgement."""
+"""Runs one seed of the cluster simulation: start, inject faults, heal, and check convergence."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ from swarmpy.testing.workload import Workload
 TROUBLE_S = 60.0
 QUIET_S = 60.0
 RUN_S = 5.0
-"""A cron job's run may begin in the very moment of judgement; it is over by then."""
+"""Extra wait before the final check, for a cron job run that has only just started."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of one seed."""
+    """The result of one seed."""
 
     seed: int
     digest: str
-    """Of the whole history: two runs of one seed have the same."""
+    """Hash of the whole trace. Two runs of the same seed have the same digest."""
     events: int
     virtual_s: float
     real_s: float
     fault: str
-    """Empty when everything held."""
+    """The first failure, or empty if the seed passed."""
     story: tuple[str, ...]
-    """The last lines of what happened."""
+    """The last lines of the trace."""
 
 
 def run_seed(seed: int, *, trouble_s: float = TROUBLE_S, quiet_s: float = QUIET_S) -> Outcome:
-    """Return what became of a seed; what goes wrong in it is told, not raised."""
+    """Run a seed. Failures are reported in the outcome instead of being raised."""
     began_s = time.perf_counter()
     swarms: list[Swarm] = []
 
@@ -87,7 +87,7 @@ async def _live(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
                 await asyncio.sleep(RUN_S)
             judge.cancel()
         for wrong in unsettled(swarm, workload):
-            swarm.story.blame(f"after {quiet_s:g} quiet seconds: {wrong}")
+            swarm.story.blame(f"after {quiet_s:g} s without faults: {wrong}")
 
 
 async def _watch(swarm: Swarm) -> None:

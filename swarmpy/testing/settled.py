@@ -1,4 +1,4 @@
-"""What must hold after a quiet minute: what is wanted runs, and nothing else does."""
+"""Convergence checks: after a minute without faults, actual state must match desired state."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 
 def unsettled(swarm: Swarm, workload: Workload | None = None) -> list[str]:
-    """Return everything that is not yet, or no more, as it must be."""
+    """Return a description of every way in which the swarm has not converged."""
     leader = swarm.leader()
     if leader is None or leader.daemon is None or leader.daemon.store is None:
-        return ["nobody leads"]
+        return ["there is no leader"]
     store = leader.daemon.store
     return [
         *_managers(swarm, store),
@@ -61,7 +61,7 @@ def _services(view: View) -> Iterator[str]:
     for service in view.services:
         name = service.spec.name
         if service.cron_job_id or (is_bare(service) and not service.removing):
-            continue  # what was killed of the second is over for good
+            continue  # a bare task that was killed is never restarted
         if service.removing:
             yield f"service {name} is still being removed"
             continue
@@ -81,7 +81,7 @@ def _services(view: View) -> Iterator[str]:
 
 
 def _containers(swarm: Swarm, view: View) -> Iterator[str]:
-    """Compare what the managers believe with what runs in truth. Runs of cron jobs come and go."""
+    """Compare the store with the containers that actually run, ignoring cron job runs."""
     runs = {service.id for service in view.services if service.cron_job_id}
     passing = {task.id for task in view.tasks if task.service_id in runs}
     truth = {(task, node) for node, tasks in swarm.running_on().items() for task in tasks}
@@ -89,9 +89,9 @@ def _containers(swarm: Swarm, view: View) -> Iterator[str]:
     lasting = (service for service in view.services if service.id not in runs)
     belief = {(task.id, task.node_id) for service in lasting for task in _serving(view, service)}
     for task, node in sorted(truth - belief):
-        yield f"task {task} runs on {node} and nobody wants it"
+        yield f"task {task} runs on {node} but should not be running"
     for task, node in sorted(belief - truth):
-        yield f"task {task} is believed to run on {node} and does not"
+        yield f"task {task} is reported as running on {node} but is not"
 
 
 def _routes(swarm: Swarm, view: View) -> Iterator[str]:
@@ -104,7 +104,7 @@ def _routes(swarm: Swarm, view: View) -> Iterator[str]:
             installed is None
             or installed.endpoints != routing_table(balancers, Here(name)).endpoints
         ):
-            yield f"node {name} routes by another table than the managers mean"
+            yield f"node {name} has a routing table that does not match the store"
 
 
 def _acknowledged(workload: Workload, view: View) -> Iterator[str]:
@@ -119,7 +119,7 @@ def _acknowledged(workload: Workload, view: View) -> Iterator[str]:
 
 
 def _is_over(service: Service, task: Task) -> bool:
-    """Say whether a task has done what it was to do, and is not begun again."""
+    """Return whether a task has completed and will not be restarted."""
     return keeps_slot(task) and has_completed(task) and may_end(service, task)
 
 

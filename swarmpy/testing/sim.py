@@ -1,4 +1,4 @@
-"""The command behind scripts/sim: replays one seed with its story, or runs many."""
+"""The scripts/sim command: replays one seed and prints its trace, or runs many seeds."""
 
 from __future__ import annotations
 
@@ -13,16 +13,18 @@ from swarmpy.testing.seed import Outcome, run_seed
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Return 0 when every seed held, else 1."""
-    parser = argparse.ArgumentParser(prog="sim", description="Whole swarms in virtual time.")
+    """Return 0 if every seed passed, otherwise 1."""
+    parser = argparse.ArgumentParser(prog="sim", description="Simulate swarms in virtual time.")
     which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("--seed", type=int, help="replay this one and tell its story")
-    which.add_argument("--seeds", type=int, help="run so many, from --first on")
+    which.add_argument("--seed", type=int, help="replay this seed and print its trace")
+    which.add_argument("--seeds", type=int, help="run this many seeds, starting at --first")
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=1)
     alone = parser.add_mutually_exclusive_group()
-    alone.add_argument("--raft", action="store_true", help="Raft alone, under harder faults")
-    alone.add_argument("--gossip", action="store_true", help="gossip alone, under harder faults")
+    alone.add_argument("--raft", action="store_true", help="simulate only Raft, with more faults")
+    alone.add_argument(
+        "--gossip", action="store_true", help="simulate only gossip, with more faults"
+    )
     options = parser.parse_args(argv)
     run: Callable[[int], Outcome] = run_seed
     flag = ""
@@ -50,7 +52,7 @@ def _run_all(outcomes: Iterable[Outcome], replay: str) -> int:
         real_s += outcome.real_s
         if outcome.fault:
             failed.append(outcome.seed)
-    _say(f"{events} events, {events / real_s:.0f} per second and process, {len(failed)} failures")
+    _say(f"{events} events, {events / real_s:.0f} per second per process, {len(failed)} failures")
     for seed in failed:
         _say(f"replay: {replay} {seed}")
     return 1 if failed else 0

@@ -1,4 +1,4 @@
-"""The daemon of a simulated node: the real parts, composed as daemon/node.py does it, on fakes."""
+"""The daemon of a simulated node: real components on fakes, wired as in the real daemon."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ RAFT_SETTINGS = RaftSettings(
     segment_bytes=16 << 10,
     log_ahead_bytes=200,
 )
-"""Few entries to a snapshot and small files, so that a minute sees many of both. Few signs of life:
-what Raft does under faults is shown by raft_sim.
+"""Snapshots and segments are small so that a one-minute run creates many of each. Heartbeats are
+infrequent because raft_sim covers Raft's behaviour under faults.
 """
 ASK_AGAIN_S = 1.0
 CALL_S = 20.0
 
 
 class Daemon:
-    """One life of a node's daemon: made at each boot, gone with all it held in memory."""
+    """One run of a node's daemon. It is created at each boot and keeps no state afterwards."""
 
     def __init__(self, host: SimulatedHost, world: World, boot: int) -> None:
         self._host = host
@@ -60,14 +60,14 @@ class Daemon:
         """Set on managers, as is `raft`."""
         self.raft: RaftNode | None = None
         self._neighbours = FakeNeighbours(FakeGossip(host.clock), host.name, f"{host.name}:7947")
-        """Without keys it hears nothing: gossip is simulated by itself (gossip_sim)."""
+        """It has no keys and is therefore inactive. gossip_sim simulates gossip separately."""
         self._known_managers = [f"{name}:{API_PORT}" for name in world.managers]
 
     async def run(self, *, found: bool) -> None:
-        """Be the node until cancelled; with `found`, begin a swarm of one manager.
+        """Run the node until cancelled. With `found`, bootstrap a single-manager swarm.
 
         Raises:
-            SwarmPyError: what would end a real daemon.
+            SwarmPyError: an error that would terminate a real daemon.
         """
         host = self._host
         transport = MemoryTransport(self._world.network, host.name, host.identity)
@@ -102,8 +102,10 @@ class Daemon:
         self._known_managers = list(api_addresses)
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
-        """Say so: roles do not change here, for that takes new certificates."""
-        self._world.story.blame(f"{self._host.name} shall become {NodeRole.Name(role)}")
+        """Fail the run: role changes need new certificates and are not simulated."""
+        self._world.story.blame(
+            f"{self._host.name} was unexpectedly assigned {NodeRole.Name(role)}"
+        )
 
     async def _start_manager(
         self,
@@ -156,7 +158,7 @@ class Daemon:
                 self._world.invariants.led(self._host.name, leadership.term)
 
     async def _join_quorum(self, raft: RaftNode, transport: MemoryTransport) -> None:
-        """Ask one manager after the other until this one is a voter."""
+        """Send JoinQuorum to each manager in turn until this one is a voter."""
         request = JoinQuorumRequest(manager=self._host.manager_status())
         asked = 0
         while self._host.name not in raft.members():

@@ -1,7 +1,7 @@
-"""One machine of a simulated swarm: what it keeps when power fails, and the daemon it runs.
+"""One host of a simulated swarm, and the daemon that runs on it.
 
-outlives the daemon          disk and its keys, clock, containers
-outlives nothing             connections, the store in memory, every task of the daemon
+The disk, its keys, the clock and the containers survive a daemon restart. Connections, the
+in-memory store and the daemon's asyncio tasks do not.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from swarmpy.testing.story import bug_in
 from swarmpy.testing.world import World
 
 RESTART_S = 5.0
-"""After a daemon ended by itself, as systemd's RestartSec."""
+"""Delay before restarting a daemon that exited, like systemd's RestartSec."""
 DEATH_S = 60.0
-"""How long a cancelled daemon may take to be gone."""
+"""Time allowed for a cancelled daemon to exit."""
 SYNC_S = 0.002
-"""What a sync takes on a healthy disk."""
+"""Duration of a sync on a healthy disk."""
 
 
 class SimulatedHost:
-    """A node. Its name is its id, its hostname and its address, so that stories read well."""
+    """A node. Its name is also its id, hostname and address, which keeps traces readable."""
 
     def __init__(self, world: World, name: str) -> None:
         self.name = name
@@ -44,7 +44,7 @@ class SimulatedHost:
         self.data_plane = FakeDataPlane()
         self.overlay = FakeOverlay()
         self.daemon: Daemon | None = None
-        """Set while it runs."""
+        """Set while the daemon is running."""
         self._world = world
         self._boots = 0
         self._machine: asyncio.Task[None] | None = None
@@ -60,7 +60,7 @@ class SimulatedHost:
         return self._machine is not None
 
     def manager_status(self) -> ManagerStatus | None:
-        """Return where it is reached as a manager; None for workers."""
+        """Return its manager addresses, or None for a worker."""
         if not self.is_manager:
             return None
         return ManagerStatus(
@@ -72,7 +72,7 @@ class SimulatedHost:
         return self.runtime.running()
 
     def identity(self) -> Peer:
-        """Return what its certificate says."""
+        """Return the identity that its certificate would contain."""
         role = NODE_ROLE_MANAGER if self.is_manager else NODE_ROLE_WORKER
         return Peer(self.name, role, CLUSTER_ID)
 
@@ -83,7 +83,7 @@ class SimulatedHost:
     # --- power
 
     def boot(self, *, found: bool = False) -> None:
-        """Switch on and run the daemon; with `found`, begin a swarm of one manager."""
+        """Power on and run the daemon. With `found`, bootstrap a single-manager swarm."""
         assert self._machine is None, f"{self.name} is up"
         self._world.network.restart(self.name)
         self.disk.switch_on()
@@ -91,7 +91,7 @@ class SimulatedHost:
         self._machine = asyncio.get_running_loop().create_task(self._keep_daemon(found=found))
 
     async def cut_power(self) -> None:
-        """Switch off: what was not synced is lost, containers die, nobody is told."""
+        """Power off: unsynced data is lost, containers die, and peers are not notified."""
         self._world.network.crash(self.name)
         self.disk.switch_off()
         self.runtime.crash()
@@ -100,7 +100,7 @@ class SimulatedHost:
         await self._end()
 
     async def stop_daemon(self) -> None:
-        """End the daemon alone: the machine answers that nobody listens, containers run on."""
+        """Stop only the daemon. Connections are refused and containers keep running."""
         self._world.network.hang_up(self.name)
         await self._end()
 
@@ -110,21 +110,21 @@ class SimulatedHost:
         machine.cancel()
         _, alive = await asyncio.wait([machine], timeout=DEATH_S)
         if alive:
-            self._world.story.blame(f"{self.name}: the daemon does not end when it is cancelled")
+            self._world.story.blame(f"{self.name}: the daemon did not exit after cancellation")
 
     # --- the daemon
 
     async def _keep_daemon(self, *, found: bool) -> None:
-        """Run the daemon; start it again whenever it ends by itself."""
+        """Run the daemon and restart it whenever it exits."""
         own = asyncio.current_task()
-        # When a part fails while it is cancelled, a TaskGroup tells of the failure alone.
+        # If a child fails during cancellation, TaskGroup raises only that failure.
         while self._machine is own:
             self._boots += 1
             try:
                 daemon = Daemon(self, self._world, self._boots)
                 self.daemon = daemon
                 await daemon.run(found=found)
-            except Exception as error:  # noqa: BLE001 - the boundary of a process
+            except Exception as error:  # noqa: BLE001 - simulates a process boundary
                 self._bury(error)
             finally:
                 self.daemon = None
@@ -135,6 +135,6 @@ class SimulatedHost:
     def _bury(self, error: Exception) -> None:
         self._world.story.tell("daemon_died", node=self.name, why=str(error))
         bug = bug_in(error)
-        # A disk that fails ends a process as it should: what it had in memory may be wrong.
+        # Exiting on a disk error is correct, because the in-memory state may be wrong.
         if bug is not None and not isinstance(bug, OSError):
             self._world.story.blame_error(f"the daemon of {self.name} crashed", bug)

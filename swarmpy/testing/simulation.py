@@ -1,12 +1,12 @@
-"""A whole swarm in one process, in virtual time, from one seed: real managers, real agents.
+"""Deterministic simulation of a swarm: real managers and agents in one process, in virtual time.
 
     async def main(rng):
         async with Swarm(seed=7) as swarm:
             await swarm.client().CreateService(...)
             await swarm.crash("w1")
-            await swarm.settle()
+            await swarm.run_for(60)
 
-Whatever breaks an invariant, or crashes a part, ends the block with `Broken`.
+The block raises `Broken` if an invariant is violated or a component crashes.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
 
 PEOPLE = "people"
-"""The host that clients call from; nothing ever happens to it."""
+"""The host that clients call from. No faults are injected on it."""
 START_S = 60.0
 LOOK_S = 0.1
 LINES_SHOWN = 60
@@ -68,17 +68,17 @@ class Swarm:
         await self._ending.aclose()
         self.raise_if_broken()
 
-    # --- life
+    # --- lifecycle
 
     async def start(self) -> None:
-        """Found the swarm on the first manager, and let all others join it.
+        """Bootstrap the swarm on the first manager and join the other nodes.
 
         Raises:
-            Broken: it is not up within START_S.
+            Broken: the swarm is not ready within START_S.
         """
         founder = self.hosts[self.world.managers[0]]
         founder.boot(found=True)
-        await self.until(lambda: self.leader() is founder, START_S, "the founder leads")
+        await self.until(lambda: self.leader() is founder, START_S, "the first manager is leader")
         await write_first_rows(self.stores()[founder.name], self.hosts.values())
         for host in self.hosts.values():
             if host is not founder:
@@ -86,24 +86,24 @@ class Swarm:
         await self.until(self._is_complete, START_S, "every node is READY and every manager votes")
 
     async def end(self) -> None:
-        """Switch everything off."""
+        """Power off all hosts."""
         self.story.is_over = True
         for host in self.hosts.values():
             if host.is_up:
                 await host.cut_power()
 
     async def until(self, condition: Callable[[], bool], within_s: float, what: str) -> None:
-        """Return once `condition` holds. Raises Broken when it does not in time."""
+        """Wait until `condition` is true. Raises Broken on timeout."""
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + within_s
         while not condition():
             if loop.time() >= give_up_s:
-                self.story.blame(f"not within {within_s:g} s: {what}")
+                self.story.blame(f"timed out after {within_s:g} s waiting for: {what}")
             self.raise_if_broken()
             await asyncio.sleep(LOOK_S)
 
     async def run_for(self, seconds: float) -> None:
-        """Let time pass. Raises Broken as soon as something is."""
+        """Advance virtual time. Raises Broken as soon as a violation is recorded."""
         try:
             async with asyncio.timeout(seconds):
                 await self.story.broken.wait()
@@ -112,34 +112,34 @@ class Swarm:
         self.raise_if_broken()
 
     def raise_if_broken(self) -> None:
-        """Raise Broken, with the seed that replays it, when anything was blamed."""
+        """Raise Broken, with the seed and the end of the trace, if a violation was recorded."""
         if self.story.faults:
             story = "\n".join(self.story.lines()[-LINES_SHOWN:])
             raise Broken(f"seed {self.world.seed}: {self.story.faults[0]}\n{story}")
 
-    # --- what people do
+    # --- client access
 
     def client(self, manager: str = "") -> ControlAsyncStub:
-        """Return a Control stub to a manager: the one named, else the first that is up."""
+        """Return a Control stub for the named manager, or by default the first that is up."""
         name = manager or next((n for n in self.world.managers if self.hosts[n].is_up), "m1")
         peer: Peer = self.hosts[name].identity()
         channel = MemoryTransport(self.network, PEOPLE, lambda: peer).channel(f"{name}:{API_PORT}")
         return ControlStub(channel)
 
-    # --- what fate does
+    # --- fault injection
 
     async def crash(self, node: str) -> None:
-        """Cut a machine's power: unsynced bytes and containers are gone."""
+        """Cut a host's power, losing its unsynced data and killing its containers."""
         self.story.tell("FAULT crash", node=node)
         await self.hosts[node].cut_power()
 
     async def stop(self, node: str) -> None:
-        """End a machine's daemon alone; its containers run on."""
+        """Stop a host's daemon. Its containers keep running."""
         self.story.tell("FAULT stop", node=node)
         await self.hosts[node].stop_daemon()
 
     def restart(self, node: str) -> None:
-        """Boot a machine that crashed, or start the daemon that was stopped."""
+        """Boot a host that crashed, or start a daemon that was stopped."""
         self.story.tell("FAULT restart", node=node)
         self.hosts[node].boot()
 
@@ -156,7 +156,7 @@ class Swarm:
         self.network.lose(a, b, probability)
 
     def skew(self, node: str, seconds: float) -> None:
-        """Let a node's wall clock be wrong by so much."""
+        """Offset a node's wall clock by the given number of seconds."""
         self.story.tell("FAULT skew", node=node, seconds=seconds)
         self.hosts[node].clock.skew_s = seconds
 
@@ -173,37 +173,37 @@ class Swarm:
         self.hosts[node].disk.sync_s = sync_s
 
     def mend(self, a: str, b: str) -> None:
-        """Make the link between two nodes whole again."""
-        self.story.tell("FAULT passes", a=a, b=b)
+        """Clear the faults on the link between two nodes."""
+        self.story.tell("FAULT link restored", a=a, b=b)
         self.network.mend(a, b)
 
     def kill_task(self, node: str) -> None:
-        """End one container of a node from outside, as the kernel might; nothing when none runs."""
+        """Kill one running container on a node, if there is any, as the kernel might."""
         running = sorted(self.hosts[node].running())
         self.story.tell("FAULT kill", node=node, task=running[:1])
         for task in running[:1]:
             self.hosts[node].runtime.kill(task)
 
     def engine(self, node: str, *, answers: bool) -> None:
-        """Let a node's container engine answer, or not."""
+        """Make a node's container engine available or unavailable."""
         self.story.tell("FAULT engine", node=node, answers=answers)
         self.hosts[node].runtime.available = answers
 
     def fail_disk(self, node: str, *, fails: bool) -> None:
-        """Let every write to a node's disk fail with EIO, or no more."""
+        """Start or stop failing every write to a node's disk with EIO."""
         self.story.tell("FAULT disk errors", node=node, fails=fails)
         disk = self.hosts[node].disk
         disk.fail() if fails else disk.recover()
 
     def heal(self) -> None:
-        """Make every link whole again. Machines and disks stay as they are."""
+        """Clear all network faults. Hosts and disks are not affected."""
         self.story.tell("FAULT heal")
         self.network.heal()
 
-    # --- how it stands
+    # --- inspection
 
     def leader(self) -> SimulatedHost | None:
-        """Return the manager that leads, as it sees it, with the highest term."""
+        """Return the manager with the highest term among those that act as leader."""
         leading = [
             (host.daemon.raft.leadership.term, host)
             for host in self.hosts.values()
@@ -222,7 +222,7 @@ class Swarm:
         }
 
     def running_on(self) -> dict[str, frozenset[str]]:
-        """Return node id -> ids of the tasks whose containers run there, in truth."""
+        """Return node id -> ids of the tasks that are actually running on that node."""
         return {name: host.running() for name, host in self.hosts.items()}
 
     def _is_complete(self) -> bool:

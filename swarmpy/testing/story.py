@@ -1,6 +1,7 @@
-"""What happened in a simulated swarm, line by line: for people after a failure, and as a hash.
+"""The event trace of a simulation, kept as text for debugging and as a hash.
 
-Two runs of one seed must tell the same story; the hash says so without keeping either.
+Two runs of the same seed must produce the same trace. The hash verifies this without storing either
+one.
 """
 
 from __future__ import annotations
@@ -17,30 +18,30 @@ import structlog
 from swarmpy.errors import SwarmPyError
 
 LINES_KEPT = 400
-"""The end of a story is what explains a failure; the seed replays the beginning."""
+"""The end of a trace usually explains a failure. Replay the seed to see the beginning."""
 
 
 class Broken(AssertionError):
-    """Something that must never happen did: an invariant is broken, or a part crashed."""
+    """An invariant was violated or a component crashed."""
 
 
 class Story:
-    """Collects what faults, parts and invariants have to say, in virtual time."""
+    """Records injected faults, log events and violations, with virtual timestamps."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.events = 0
         self.faults: list[str] = []
-        """What must never happen and did; the first one is the cause."""
+        """Recorded violations. The first one is the root cause."""
         self.broken = asyncio.Event()
         self.is_over = False
-        """What is told from then on is of no interest; blame still counts."""
+        """Once set, events are ignored but violations are still recorded."""
         self._loop = loop
         self._hash = hashlib.sha256()
         self._lines: deque[str] = deque(maxlen=LINES_KEPT)
 
     @property
     def digest(self) -> str:
-        """Of everything told so far, in order."""
+        """Hash of all events so far, in order."""
         return self._hash.hexdigest()[:16]
 
     def lines(self) -> list[str]:
@@ -48,7 +49,7 @@ class Story:
         return list(self._lines)
 
     def tell(self, event: str, **fields: object) -> None:
-        """Add a line, unless the story is over."""
+        """Append an event to the trace, unless `is_over` is set."""
         if self.is_over:
             return
         said = " ".join(f"{name}={value}" for name, value in sorted(fields.items()))
@@ -58,18 +59,18 @@ class Story:
         self._lines.append(line)
 
     def blame_error(self, what: str, bug: BaseException) -> None:
-        """Do the same for an error, with the place it came from."""
+        """Record an exception as a violation, with its source location."""
         self.blame(f"{what}: {_described(bug)}")
 
     def blame(self, what: str) -> None:
-        """Say that something happened which must never happen; the run ends with it."""
+        """Record a violation, which ends the run."""
         self.tell("BROKEN", what=what)
         self.faults.append(what)
         self.broken.set()
 
     @contextmanager
     def listening(self) -> Iterator[None]:
-        """Take in everything that is logged and every error nobody handles, within a block."""
+        """Capture all log events and unhandled exceptions for the duration of the block."""
         processors: list[Any] = structlog.get_config()["processors"]
         before = list(processors)
         handler = self._loop.get_exception_handler()
@@ -97,7 +98,7 @@ class Story:
 
 
 def bug_in(error: BaseException) -> BaseException | None:
-    """Return what in `error`, or in its groups, is no expected failure; None when all is."""
+    """Return the first unexpected exception in `error` or its nested groups, if any."""
     if isinstance(error, BaseExceptionGroup):
         return next((bug for part in error.exceptions if (bug := bug_in(part))), None)
     expected = isinstance(error, SwarmPyError | asyncio.CancelledError)
@@ -105,7 +106,7 @@ def bug_in(error: BaseException) -> BaseException | None:
 
 
 def _described(error: BaseException) -> str:
-    """Return an error and the innermost line of ours it came from."""
+    """Format an error with the innermost swarmpy frame of its traceback."""
     place = ""
     traceback = error.__traceback__
     while traceback is not None:
@@ -117,7 +118,7 @@ def _described(error: BaseException) -> str:
 
 
 def _plain(value: object) -> object:
-    """Return what reads the same in every process: no memory addresses, no sets."""
+    """Normalize a value so that it formats identically in every process (sets are sorted)."""
     if isinstance(value, set | frozenset):
         return sorted(map(str, value))
     return value if isinstance(value, str | int | float | bool | None) else str(value)

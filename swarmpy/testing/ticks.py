@@ -1,5 +1,6 @@
-"""A cron job that lives in every simulated swarm: one run a minute, whoever leads and whatever
-its clock says.
+"""The cron job of every simulated swarm, and its invariants.
+
+It must run once per minute despite leader changes and clock skew.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from swarmpy.testing.builders import cron_job_spec
 EVERY_MINUTE = "* * * * *"
 RUNS_S = 10
 DONE_S = 55.0
-"""After so many quiet seconds a run must have completed."""
+"""Time without faults after which a run must have completed."""
 FAILURES = 1000
-"""What a run may suffer: containers are killed here."""
+"""The job's backoff limit. It is high because the simulation kills containers."""
 
 
 async def begin_to_tick(store: Store, now_ms: int) -> None:
@@ -35,13 +36,13 @@ async def begin_to_tick(store: Store, now_ms: int) -> None:
 
 
 class Ticks:
-    """Remembers which service is the run of which time."""
+    """Tracks which service was created for each scheduled time."""
 
     def __init__(self) -> None:
         self._run_of: dict[tuple[str, int], str] = {}
 
     def twice(self, change: RowChange) -> Iterator[str]:
-        """Hear of a change; yield which run it begins for the second time, if it does."""
+        """Yield a violation if the change starts a second run for the same scheduled time."""
         if change.table != "services" or change.new is None or not change.new.scheduled_at_ms:
             return
         run: Service = change.new
@@ -52,11 +53,11 @@ class Ticks:
 
 
 def late(view: View, now_ms: int) -> Iterator[str]:
-    """Yield what a quiet minute should have brought to an end, or begun."""
+    """Yield a violation for each run that should have started or completed by now."""
     for row in view.cron_jobs:
         due_ms = parse(row.spec.schedule, row.spec.time_zone).newest(0, now_ms - RUNS_S * 1000)
         if due_ms is not None and row.considered_until_ms < due_ms:
-            yield f"cron job {row.spec.name} has not seen to {due_ms}"
+            yield f"cron job {row.spec.name} has not processed the run due at {due_ms}"
         for run in view.services.by("cron_job_id", row.id):
             is_old = run.created_at_ms < now_ms - DONE_S * 1000
             if is_old and not (is_over(run) and run.job.state == JOB_STATE_COMPLETE):

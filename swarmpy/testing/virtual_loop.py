@@ -1,8 +1,7 @@
-"""An asyncio loop whose clock jumps to the next timer instead of waiting.
+"""An asyncio event loop whose clock jumps to the next timer instead of waiting.
 
-Ten simulated minutes of sleeping take no time, and the same coroutines on the same seed
-take the same steps: tasks hash by their serial number, so that even a set of tasks is
-walked in one order.
+Sleeping takes no real time, and a run is deterministic for a given seed. Tasks hash by their serial
+number, so even a set of tasks has a stable iteration order.
 """
 
 from __future__ import annotations
@@ -18,15 +17,15 @@ from typing import Any, NoReturn, TypeVar
 T = TypeVar("T")
 
 NAMED_TASKS = 20
-"""Waiting tasks that a deadlock names; the rest are counted."""
+"""Maximum number of waiting tasks listed in a deadlock report. The rest are counted."""
 
 
 class Deadlock(AssertionError):
-    """Every task waits and no timer is set: nothing can ever happen again."""
+    """All tasks are blocked and no timer is set."""
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """Jumps from timer to timer. No threads and no sockets under it: both keep real time."""
+    """An event loop in virtual time. Threads and sockets need real time and are rejected."""
 
     def __init__(self) -> None:
         self._jump = _Jump(self._describe_waiting)
@@ -39,7 +38,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._jump.now
 
     def run_in_executor(self, *_args: Any) -> NoReturn:  # type: ignore[override]
-        raise AssertionError("a thread keeps real time: it cannot run under a virtual loop")
+        raise AssertionError("threads use real time and cannot run under a virtual loop")
 
     def _make_task(
         self,
@@ -62,13 +61,13 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def run(main: Callable[[random.Random], Coroutine[Any, Any, T]], seed: int) -> T:
-    """Run `main(rng)` to its end in virtual time; `rng` is made from the seed.
+    """Run `main(rng)` to completion in virtual time, with `rng` seeded from `seed`.
 
-    The cyclic garbage collector rests meanwhile: when it runs depends on the process, and
-    it would close forgotten async generators at times that no seed replays.
+    The cyclic garbage collector is disabled during the run. Its timing varies between processes, so
+    it would close abandoned async generators nondeterministically.
 
     Raises:
-        Deadlock: every task waits for another; names them.
+        Deadlock: all tasks are blocked. The message lists them.
     """
     collects = gc.isenabled()
     gc.disable()
@@ -81,7 +80,7 @@ def run(main: Callable[[random.Random], Coroutine[Any, Any, T]], seed: int) -> T
 
 
 class _Jump(selectors.SelectSelector):
-    """Never waits: when every task sleeps, time jumps to the next timer."""
+    """A selector that advances virtual time instead of blocking."""
 
     def __init__(self, describe_waiting: Callable[[], str]) -> None:
         super().__init__()
@@ -90,18 +89,20 @@ class _Jump(selectors.SelectSelector):
         self._describe_waiting = describe_waiting
 
     def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
-        assert not self.sealed, "a socket keeps real time: it cannot be under a virtual loop"
+        assert not self.sealed, "sockets use real time and cannot run under a virtual loop"
         return super().register(fileobj, events, data)
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is None:
-            raise Deadlock("every task waits and no timer is set:\n" + self._describe_waiting())
+            raise Deadlock(
+                "all tasks are blocked and no timer is set:\n" + self._describe_waiting()
+            )
         self.now += timeout
         return []
 
 
 class _SerialTask(asyncio.Task[T]):
-    """A task whose hash is the order in which it was made, not where it lies in memory."""
+    """A task that hashes by creation order instead of by memory address."""
 
     def __init__(
         self,
@@ -121,7 +122,7 @@ class _SerialTask(asyncio.Task[T]):
 
 
 def _where(task: asyncio.Task[Any]) -> str:
-    """Return the innermost line the task waits on."""
+    """Return the source location at which the task is suspended."""
     frames = task.get_stack()
     if not frames:
         return "waits"

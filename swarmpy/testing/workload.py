@@ -1,7 +1,7 @@
-"""People, as a seed plays them: they create, scale, update and remove services, and remember.
+"""A seeded client workload that creates, scales, updates and removes services.
 
-What was acknowledged must be there in the end. What ended in doubt may be there or not; since
-the network may still hold it back, nobody touches that service again until DOUBT_S later.
+Acknowledged writes must be present at the end. A write with an unknown outcome may or may not be.
+The network may still deliver it, so that service is left alone for DOUBT_S.
 """
 
 from __future__ import annotations
@@ -37,20 +37,20 @@ if TYPE_CHECKING:
 REPLICAS = 6
 CALL_S = 15.0
 DOUBT_S = 30.0
-"""Longer than the network holds a request back."""
+"""Longer than the network can delay a request."""
 PAUSE_S = (1.0, 6.0)
 
 Shape: TypeAlias = tuple[int, str] | None
-"""Size (UNSIZED for what is not scaled) and image; None is no service at all."""
+"""A service's (size, image), or None if it does not exist. The size may be UNSIZED."""
 
 
 @dataclass(slots=True)
 class Belief:
-    """What people know of one service."""
+    """The state that the client expects one service to be in."""
 
     known: Shape = None
     doubts: list[Shape] = field(default_factory=list)
-    """What it may be instead."""
+    """Other possible states, from writes with an unknown outcome."""
     wait_until_s: float = 0.0
 
     def acknowledge(self, shape: Shape) -> None:
@@ -65,7 +65,7 @@ class Belief:
 
 
 class Workload:
-    """Somebody who does one thing after the other, by any manager that is up."""
+    """A client that sends one request at a time to a random running manager."""
 
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
@@ -74,7 +74,7 @@ class Workload:
         self.beliefs = {name: Belief() for name in SERVICES}
 
     async def run(self, seconds: float) -> None:
-        """Work for so long."""
+        """Send random requests for the given duration."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + seconds
         while loop.time() < end_s:
@@ -104,14 +104,14 @@ class Workload:
             await self._try(belief, shape, lambda stub: stub.ScaleService(scale, timeout=CALL_S))
 
     async def _try(self, belief: Belief, shape: Shape, call: Any) -> None:
-        """Make one call and believe what its outcome says."""
+        """Make one call and update the expected state from its outcome."""
         managers = [name for name in self._swarm.world.managers if self._swarm.hosts[name].is_up]
         if not managers:
             return
         stub: ControlAsyncStub = self._swarm.client(self._rng.choice(managers))
-        self._swarm.story.tell("people_ask", shape=shape)
+        self._swarm.story.tell("client_request", shape=shape)
         outcome = await self._outcome(call(stub))
-        self._swarm.story.tell("people_hear", shape=shape, error=outcome)
+        self._swarm.story.tell("client_response", shape=shape, error=outcome)
         self._learn(belief, shape, outcome)
 
     async def _outcome(self, call: Awaitable[Any]) -> SwarmPyError | None:
@@ -149,12 +149,12 @@ class Workload:
 
 
 def in_doubt(error: SwarmPyError) -> bool:
-    """Say whether a write that failed so may have happened all the same."""
+    """Return whether a write that failed with this error may still have been applied."""
     return isinstance(error, OutcomeUnknown | TimedOut) or type(error) is Unavailable
 
 
 def shape_of(service: Service | None) -> Shape:
-    """Return what people would call the shape of a stored service."""
+    """Return the size and image of a stored service, or None if it is absent or being removed."""
     if service is None or service.removing:
         return None
     image = service.spec.task.containers[0].image

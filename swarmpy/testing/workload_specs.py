@@ -1,5 +1,6 @@
-"""What people ask for in simulated swarms: a service of each mode, with pods, budgets, jobs,
-placement, named so that its name says which it is.
+"""Service specs for the simulated workload.
+
+They cover every mode, pods, update budgets, jobs and placement. The name selects the features.
 """
 
 from __future__ import annotations
@@ -34,31 +35,31 @@ from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.one_at_a_time import DATA
 
 SERVICES = ("svc-1", "svc-2", "svc-3", "svc-4", "db-1", "db-2", "job-1", "job-2", "bare-1")
-"""No id looks like these, so a name never means another service by its id."""
+"""These cannot be mistaken for ids, so a name never resolves to another service."""
 PORT_OF = {"svc-1": 8001, "svc-2": 8002}
 WITH_BUDGETS = ("svc-2", "svc-3")
 STATEFUL = ("db-1", "db-2")
-"""The first with a volume for each slot, the second in parallel and without."""
+"""db-1 has a volume per slot. db-2 starts its tasks in parallel and has no volume."""
 JOBS = ("job-1", "job-2")
-"""The first a pod that completes three times, the second once on each node."""
+"""job-1 is a pod with three completions. job-2 runs once on each node."""
 PODS = ("svc-2", "svc-4", "job-1")
 WRITERS = ("svc-1", "svc-3", "svc-4")
 """These mount a host path and are slow to stop, so a replacement can meet its predecessor."""
 WRITER_STOP_S = 4
 BARE = "bare-1"
 UNSIZED = -1
-"""The size of a global service and of a job: nobody scales them."""
+"""The size of a global service or a job, which cannot be scaled."""
 CPUS = 0.25
-"""For each task: all services at their largest leave room on every node, also a full one."""
+"""Reservation per task. It is low enough that no node fills up at the maximum scale."""
 FAILURES = 1000
-"""What a job may suffer: containers are killed here."""
+"""The jobs' backoff limit. It is high because the simulation kills containers."""
 TAINT = Taint(key="dedicated", value="some", effect=TAINT_EFFECT_NO_SCHEDULE)
-"""One worker has it; svc-3, svc-4 and whatever runs on every node put up with it."""
+"""Set on one worker. svc-3, svc-4 and all unsized services tolerate it."""
 TOLERATION = Toleration(key="dedicated", operator=TOLERATION_OPERATOR_EXISTS)
 
 
 def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
-    """Return the spec of one of SERVICES, or of a service like "svc-1", in a size and an image."""
+    """Return the spec for a name from SERVICES, or a similar one, with a size and an image."""
     size, image = shape
     task = task_spec(image, cpus=CPUS)
     task.restart.CopyFrom(RestartPolicy(delay_s=0.5, max_delay_s=4.0))
@@ -83,7 +84,7 @@ def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
         task=task,
         ports=[PortConfig(target=80, published=port)] if port else [],
     )
-    # Machines die here: a rollout that paused for that would never end by itself.
+    # Hosts crash in the simulation, and a rollout that paused on failure would never finish.
     spec.update.CopyFrom(
         UpdateConfig(parallelism=2, monitor_s=1.0, failure_action=FAILURE_ACTION_CONTINUE)
     )
@@ -95,7 +96,7 @@ def spec_of(name: str, shape: tuple[int, str]) -> ServiceSpec:
 
 
 def _place(name: str, task: TaskSpec) -> None:
-    """Say where tasks had better be. What must be kept could wait for ever for a node here."""
+    """Add placement preferences. A hard constraint could leave a task pending forever."""
     placement = task.placement
     match name:
         case "svc-1":
@@ -111,8 +112,10 @@ def _place(name: str, task: TaskSpec) -> None:
 
 
 def _make_pod(task: TaskSpec, *, lasts: bool) -> None:
-    """Give a task an init container and a neighbour. One that lasts is slow to be ready, crashes
-    once and loses its life once; in another, all end well.
+    """Add an init container and a sidecar to a task.
+
+    A long-running pod is slow to become ready, and is scripted to crash and to fail its liveness
+    probe in its first run. In a job, all containers exit successfully.
     """
     image = task.containers[0].image
     main = task.containers[0]

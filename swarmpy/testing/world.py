@@ -1,4 +1,4 @@
-"""What all machines of a simulated swarm share."""
+"""The environment shared by all hosts of a simulated swarm."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from swarmpy.testing.story import Story
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """One seed, one network, one story, one judge."""
+    """The seed, network, trace and invariant checker of one run."""
 
     seed: int
     network: MemoryNetwork
     story: Story
     invariants: Invariants
     managers: tuple[str, ...]
-    """Names of the nodes that are managers, the founder first."""
+    """Names of the managers. The first one bootstraps the swarm."""
 
     def rng(self, purpose: str) -> random.Random:
-        """Return a source of chance of its own, so that no part disturbs another's."""
+        """Return an independent RNG stream, so that components do not affect each other."""
         return random.Random(f"{self.seed}/{purpose}")

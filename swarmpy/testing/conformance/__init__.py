@@ -1,5 +1,5 @@
-"""What every implementation of a seam must do: the real one, and the fake that stands for it.
+"""Conformance suites that both the real and the fake implementation of an interface must pass.
 
-Each suite is a tuple of async functions named after what they assert; the tests in
-tests/conformance run them on both.
+Each suite is a tuple of async functions named after what they assert. The tests in
+tests/conformance run them against both implementations.
 """

@@ -1,4 +1,4 @@
-"""What containers do in the conformance suite of runtimes, said so that each runtime can do it."""
+"""Runtime-independent descriptions of container behaviour for the runtime conformance suite."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import HealthCheck
 
 UP = "up"
-"""The first line that every container prints: whoever has read it may stop the container."""
+"""The first line that every container prints. After it, the container can safely be stopped."""
 CHECK_INTERVAL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
 class Behaviour:
-    """Prints its lines, then ends at once with `exit_code`, or waits to be stopped."""
+    """A container that prints its lines, then exits with `exit_code` or runs until stopped."""
 
     exit_code: int | None = None
     out: tuple[str, ...] = ()
     err: tuple[str, ...] = ()
     stubborn: bool = False
-    """Does not end by its stop signal."""
+    """Whether it ignores its stop signal."""
     check: Literal["none", "passes", "fails"] = "none"
 
 
 def as_shell(behaviour: Behaviour, image: str) -> ContainerSpec:
-    """Return a container that behaves so, by a shell."""
+    """Return a container spec that implements the behaviour as a shell script."""
     lines = ["trap '' TERM" if behaviour.stubborn else "trap 'exit 143' TERM"]
     lines += [f"echo {line}" for line in (UP, *behaviour.out)]
     lines += [f"echo {line} >&2" for line in behaviour.err]
@@ -39,7 +39,7 @@ def as_shell(behaviour: Behaviour, image: str) -> ContainerSpec:
 
 
 def as_labels(behaviour: Behaviour) -> ContainerSpec:
-    """Return a container that behaves so, for the fake runtime."""
+    """Return a container spec that implements the behaviour with fake runtime labels."""
     labels = {"fake.log": "\n".join((UP, *behaviour.out)), "fake.log_err": "\n".join(behaviour.err)}
     if behaviour.exit_code is not None:
         labels |= {"fake.exit_after_s": "0.01", "fake.exit_code": str(behaviour.exit_code)}

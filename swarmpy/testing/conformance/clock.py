@@ -1,4 +1,4 @@
-"""What a `seams.Clock` promises."""
+"""Conformance suite for `seams.Clock`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NAP_S = 0.02
 async def a_sleep_lasts_at_least_as_long_as_asked(clock: Clock) -> None:
     began_s = clock.monotonic()
     await clock.sleep(NAP_S)
-    # Loops wake timers up to their clock's resolution early.
+    # An event loop may fire a timer early by up to its clock resolution.
     assert clock.monotonic() - began_s > 0.99 * NAP_S
 
 
@@ -31,7 +31,7 @@ async def the_wall_clock_moves_on_while_one_sleeps(clock: Clock) -> None:
 
 
 async def the_wall_clock_counts_from_the_epoch(clock: Clock) -> None:
-    assert 1.5e9 < clock.now() < 4e9, "this century, in seconds"
+    assert 1.5e9 < clock.now() < 4e9, "expected Unix time in seconds"
 
 
 async def sleeping_for_no_time_returns(clock: Clock) -> None:

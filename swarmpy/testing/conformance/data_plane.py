@@ -1,4 +1,4 @@
-"""What a `seams.DataPlane` promises to the containers and clients of a node."""
+"""Conformance suite for `seams.DataPlane`, as seen by a node's containers and clients."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ from swarmpy.interfaces import DataPlane
 TASKS = ("a", "b", "c")
 NOBODY = ""
 ASKED = 60
-"""Often enough: that one of three is not met by chance in so many is less than 1 in 10^10."""
+"""Requests per check. The chance of missing one of three tasks is below 1 in 10^10."""
 
 
 class Held(Protocol):
     """A connection that stays open."""
 
     async def answers(self) -> str:
-        """Say something; return who answers, NOBODY when nobody does."""
+        """Send a request and return the name of the task that responds, or NOBODY."""
 
     async def close(self) -> None: ...
 
 
 class Stage(Protocol):
-    """A node with a started data plane, tasks behind it and a client before it."""
+    """Test fixture: a node with a running data plane, backend tasks and a client."""
 
     @property
     def plane(self) -> DataPlane: ...
 
     @property
     def port(self) -> int:
-        """One of the node's, which is free."""
+        """A free port on the node."""
 
     @property
     def virtual(self) -> Virtual: ...
@@ -43,34 +43,34 @@ class Stage(Protocol):
     def endpoint(self, task: str, protocol: str) -> Endpoint: ...
 
     def address(self, task: str) -> str:
-        """Return a task's own on the network of `virtual`."""
+        """Return the task's address on the network of `virtual`."""
 
     async def ask(self, protocol: str) -> str:
-        """Return who answers a new client at the port; NOBODY when nobody does."""
+        """Connect a new client to the port and return the task that responds, or NOBODY."""
 
     async def hold(self, protocol: str) -> Held:
-        """Return a client that has asked once, and goes on asking from where it is."""
+        """Return a client that has sent one request and keeps its source address and port."""
 
     async def ask_virtual(self, protocol: str, task: str) -> str:
-        """Return who answers a task at the virtual address; NOBODY when nobody does."""
+        """Send a request from `task` to the VIP and return the task that responds, or NOBODY."""
 
     virtual_port: int
-    """One of the virtual address that nobody listens on."""
+    """A port of the VIP that no task listens on."""
     target: int
-    """What tasks listen on at their own address."""
+    """The port that tasks listen on at their own address."""
 
     async def ask_port(self, protocol: str, task: str) -> str:
-        """Return who answers a task at `virtual_port`; NOBODY when nobody does."""
+        """Send a request from `task` to `virtual_port`; return the responding task or NOBODY."""
 
     async def settled(self) -> None:
-        """Return when everything that the table asks for is done."""
+        """Wait until the installed table has taken full effect."""
 
     def taken(self, protocol: str) -> AbstractContextManager[None]:
-        """Let another program have the port."""
+        """Occupy the port, as another program would."""
 
 
 Promise: TypeAlias = Callable[[Stage, str], Awaitable[None]]
-"""Takes a stage and a protocol."""
+"""A check that takes a stage and a protocol."""
 
 
 def published(stage: Stage, protocol: str, *tasks: str) -> RoutingTable:
@@ -84,8 +84,10 @@ def virtual(stage: Stage, *tasks: str) -> RoutingTable:
 
 
 async def install(stage: Stage, protocol: str, table: RoutingTable) -> None:
-    """Install a table for new clients. Of datagrams one may have the port of an earlier client,
-    which is let go a moment later.
+    """Install a table and wait until it applies to new clients.
+
+    A new UDP client may reuse the source port of an earlier one, whose flow is only released a
+    moment after the installation.
     """
     await stage.plane.install(table)
     if protocol == UDP:
@@ -93,7 +95,7 @@ async def install(stage: Stage, protocol: str, table: RoutingTable) -> None:
 
 
 async def met(stage: Stage, protocol: str) -> set[str]:
-    """Return everybody who answers at the port."""
+    """Return the set of tasks that respond on the port."""
     return {await stage.ask(protocol) for _ in range(ASKED)}
 
 
@@ -178,7 +180,7 @@ async def a_client_may_meet_the_same_task_each_time(stage: Stage, protocol: str)
     other = next(task for task in TASKS if task != mine)
     fewer = published(stage, protocol, *(task for task in TASKS if task != other))
     await install(stage, protocol, replace(sticky, endpoints=fewer.endpoints))
-    assert await met(stage, protocol) == {mine}, "it does not move because another one left"
+    assert await met(stage, protocol) == {mine}, "removing another task must not move it"
     rest = published(stage, protocol, *(task for task in TASKS if task != mine))
     await install(stage, protocol, replace(sticky, endpoints=rest.endpoints))
     assert len(await met(stage, protocol) - {mine}) == 1
@@ -189,7 +191,7 @@ async def a_port_that_another_program_has_is_named(stage: Stage, protocol: str) 
         closed = await stage.plane.install(published(stage, protocol, "a"))
         assert closed.keys() == {(protocol, stage.port)}
         assert f"port {stage.port}/{protocol} is in use" in closed[protocol, stage.port]
-        assert await stage.ask(protocol) == NOBODY, "what another program has is not taken from it"
+        assert await stage.ask(protocol) == NOBODY, "the other program must keep its port"
     assert not await stage.plane.install(published(stage, protocol, "a"))
     assert await stage.ask(protocol) == "a"
 
@@ -242,7 +244,7 @@ async def a_port_of_an_address_leads_to_the_ports_that_it_should(
         leads = tuple((stage.address(task), stage.target) for task in tasks)
         await install(stage, protocol, replace(alone, ports={port: leads}))
         assert {await stage.ask_port(protocol, "c") for _ in range(ASKED // 2)} == set(tasks)
-    assert await stage.ask_virtual(protocol, "c") == NOBODY, "its other ports lead nowhere"
+    assert await stage.ask_virtual(protocol, "c") == NOBODY, "other ports must not be forwarded"
     await stage.settled()
     assert await stage.ask_port(protocol, "a") == "a"
     await install(stage, protocol, alone)
@@ -255,4 +257,4 @@ VIRTUAL_PROMISES: tuple[Promise, ...] = (
     a_task_reaches_itself_by_its_virtual_address,
     a_port_of_an_address_leads_to_the_ports_that_it_should,
 )
-"""Of data planes that carry virtual addresses."""
+"""Additional checks for data planes that support VIPs."""

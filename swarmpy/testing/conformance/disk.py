@@ -1,4 +1,4 @@
-"""What a `seams.Disk` promises while the machine is up; crashes are FaultyDisk's own tests."""
+"""Conformance suite for `seams.Disk`. Crash behaviour is covered by the FaultyDisk tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TypeAlias
 from swarmpy.interfaces import Disk
 
 Promise: TypeAlias = Callable[[Disk, Path], Awaitable[None]]
-"""Takes a disk and an empty directory of it that need not exist yet."""
+"""A check that takes a disk and an empty directory on it, which may not exist yet."""
 
 
 async def appended_bytes_are_read_back_in_order(disk: Disk, directory: Path) -> None:
@@ -71,7 +71,7 @@ async def reading_what_is_not_there_says_so(disk: Disk, directory: Path) -> None
         disk.read(directory / "missing")
     except FileNotFoundError:
         return
-    raise AssertionError("a missing file was read")
+    raise AssertionError("reading a missing file did not raise FileNotFoundError")
 
 
 async def replace_leaves_the_new_bytes_and_no_other_file(disk: Disk, directory: Path) -> None:

@@ -1,4 +1,4 @@
-"""A servicer for transports to carry: one method of each kind, that does what it is asked to."""
+"""A gRPC servicer for the transport suite, with one method of each streaming type."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from swarmpy.rpc.peer import peer_of
 
 
 class Servicer(ControlServicer, DispatcherServicer):
-    """Answers in each of the ways that handlers are written in."""
+    """Implements each handler style. The request selects the outcome."""
 
     def __init__(self) -> None:
         self.cancelled = asyncio.Event()
@@ -60,7 +60,7 @@ class Servicer(ControlServicer, DispatcherServicer):
     async def PublishLogs(self, chunks: AsyncIterator[LogChunk], context: Any) -> Any:  # noqa: N802
         ids = [chunk.request_id async for chunk in chunks]
         if ids != ["0", "1", "2"]:
-            raise Conflict(f"chunks came as {ids}")
+            raise Conflict(f"unexpected chunk order: {ids}")
         return PublishLogsResponse()
 
     async def Session(self, messages: AsyncIterator[AgentMessage], context: Any) -> Any:  # noqa: N802
@@ -68,7 +68,7 @@ class Servicer(ControlServicer, DispatcherServicer):
             at_ms = message.heartbeat.sent_at_ms
             yield ManagerMessage(acknowledged=StatusAck(sequence=at_ms))
 
-    async def AttachExec(  # type: ignore[override]  # noqa: N802 - it writes instead
+    async def AttachExec(  # type: ignore[override]  # uses write()
         self, outputs: AsyncIterator[ExecOutput], context: Any
     ) -> None:
         async for output in outputs:
@@ -76,7 +76,7 @@ class Servicer(ControlServicer, DispatcherServicer):
 
     @contextmanager
     def _noting_cancellation(self) -> Iterator[None]:
-        """Note that the block was left in the middle, wherever it had got to."""
+        """Set `cancelled` if the block is cancelled or closed at any point."""
         try:
             yield
         except (asyncio.CancelledError, GeneratorExit):
@@ -85,4 +85,4 @@ class Servicer(ControlServicer, DispatcherServicer):
 
 
 def new_servicer() -> Servicer:
-    return Servicer()  # type: ignore[abstract]  # at run time nothing is
+    return Servicer()  # type: ignore[abstract]  # no method is abstract at run time

@@ -1,4 +1,4 @@
-"""What a `seams.Ingress` promises to those who send a node requests."""
+"""Conformance suite for `seams.Ingress`, as seen by HTTP clients."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from swarmpy.pb.http_pb2 import (
 TASKS = ("a", "b")
 NOBODY = ""
 ASKED = 40
-"""Often enough: that one of two is not met by chance in so many is less than 1 in 10^11."""
+"""Requests per check. The chance of missing one of two tasks is below 1 in 10^11."""
 
 
 class Stage(Protocol):
-    """A node with a started router, and tasks that say their ids."""
+    """Test fixture: a node with a running router, and tasks that respond with their ids."""
 
     @property
     def ingress(self) -> Ingress: ...
@@ -31,17 +31,17 @@ class Stage(Protocol):
     def upstream(self, task: str) -> Upstream: ...
 
     async def ask(self, host: str, path: str = "/") -> tuple[int, str]:
-        """Return the status that a client gets, and which task answered; NOBODY when none did."""
+        """Send a request and return its status and the task that served it, or NOBODY."""
 
     def taken(self) -> AbstractContextManager[str]:
-        """Let another program have a port of the router; return its "address:port"."""
+        """Occupy a router port, as another program would, and yield its "address:port"."""
 
 
 Promise: TypeAlias = Callable[[Stage], Awaitable[None]]
 
 
 def table(version: int, routes: dict[str, HttpMatch], pool: list[Upstream]) -> IngressTable:
-    """Return one whose routes all lead to the same tasks."""
+    """Return a table whose routes all use the same upstream pool."""
     return IngressTable(
         version=version,
         routes=[

@@ -1,4 +1,4 @@
-"""What a `seams.Neighbours` promises to a node's daemon."""
+"""Conformance suite for `seams.Neighbours`, the gossip membership interface."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from swarmpy.pb.gossip_pb2 import (
 )
 
 SOON_S = 20.0
-"""Far more than anything takes to be known to two nodes."""
+"""Timeout for an update to propagate between two nodes; far longer than needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """One node's gossip, whose keys are set and which has joined the other's."""
+    """One node's gossip instance, with its keys set and joined to the other node."""
 
     node_id: str
     neighbours: Neighbours
 
     async def sees(self, condition: Callable[[GossipPicture], bool]) -> GossipPicture:
-        """Return the first picture that the condition holds for."""
+        """Wait for the first snapshot that satisfies the condition and return it."""
         async with asyncio.timeout(SOON_S), aclosing(self.neighbours.watch()) as pictures:
             async for picture in pictures:
                 if condition(picture):
                     return picture
-        raise AssertionError("a watch ended")
+        raise AssertionError("the watch ended unexpectedly")
 
 
 Promise: TypeAlias = Callable[[Side, Side], Awaitable[None]]
@@ -138,7 +138,7 @@ async def a_probe_of_a_stranger_is_refused(a: Side, b: Side) -> None:
         await a.neighbours.probe("stranger")
     except NotFound:
         return
-    raise AssertionError("a stranger was probed")
+    raise AssertionError("probing an unknown node did not raise NotFound")
 
 
 PROMISES: tuple[Promise, ...] = (

@@ -1,4 +1,4 @@
-"""What a `seams.PeerNetwork` promises to Raft."""
+"""Conformance suite for `seams.PeerNetwork`, Raft's transport."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import TypeAlias
 from swarmpy.interfaces import PeerNetwork
 
 SOON_S = 20.0
-"""Far more than a link takes to come up on any network."""
+"""Timeout for a link to come up; far longer than any network needs."""
 FRAMES = 50
 
 
 @dataclass(slots=True)
 class Ear:
-    """One node's network, and what it has heard."""
+    """One node's peer network, with a record of the frames and link events it received."""
 
     node_id: str
     address: str
@@ -38,7 +38,7 @@ class Ear:
 
     @property
     def linked(self) -> set[str]:
-        """The peers whose link is up, by what was told last."""
+        """The peers whose most recent link event was "up"."""
         return {peer for peer, up in dict(self.links).items() if up}
 
     async def until(self, condition: Callable[[], bool]) -> None:
@@ -49,11 +49,11 @@ class Ear:
 
 
 Promise: TypeAlias = Callable[[Ear, Ear], Awaitable[None]]
-"""Takes the networks of two nodes that are not started yet."""
+"""A check that takes two nodes whose networks have not been started."""
 
 
 async def introduce(a: Ear, b: Ear) -> None:
-    """Start both, make them peers, and return when each has a link to the other."""
+    """Start both networks, make them peers, and wait until the link is up on both sides."""
     peers = {a.node_id: a.address, b.node_id: b.address}
     for ear in (a, b):
         await ear.network.start()
@@ -83,8 +83,8 @@ async def frames_arrive_whole_and_in_order_both_ways(a: Ear, b: Ear) -> None:
 async def nothing_is_sent_without_a_link(a: Ear, b: Ear) -> None:
     await a.network.start()
     a.network.set_peers({b.node_id: b.address})
-    assert not a.network.send(b.node_id, b"nobody is there")
-    assert not a.network.send("stranger", b"nobody knows it")
+    assert not a.network.send(b.node_id, b"peer is not running")
+    assert not a.network.send("stranger", b"peer is unknown")
     await close(a, b)
 
 

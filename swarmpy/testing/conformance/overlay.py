@@ -1,4 +1,4 @@
-"""What a `seams.Overlay` promises to a node's agent."""
+"""Conformance suite for `seams.Overlay`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.interfaces import Bridge, Overlay
 
 MakeOverlay: TypeAlias = Callable[[], Overlay]
-"""Makes the overlay of one and the same node, as each life of its daemon does."""
+"""Creates the overlay for the same node each time, as a restarted daemon does."""
 Promise: TypeAlias = Callable[[MakeOverlay], Awaitable[None]]
 
 PEERS = {"10.128.0.7": "192.0.2.7", "10.128.0.8": "192.0.2.8"}
@@ -37,7 +37,7 @@ def network(
 
 
 def key_of(node: str) -> bytes:
-    """Return the public key of a node that there is not."""
+    """Return a dummy public key for a node."""
     return sha256(node.encode()).digest()
 
 

@@ -1,4 +1,4 @@
-"""What a `seams.Runtime` promises of tasks with several containers."""
+"""Conformance suite for `seams.Runtime`: tasks with several containers (pods)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from swarmpy.testing.conformance.runtime import (
 
 
 def pod(bench: Bench, **containers: Behaviour) -> Task:
-    """Return a pod whose containers behave so; `init` is an init container."""
+    """Return a pod with the given containers. The one named `init` is an init container."""
     specs = {name: bench.container(behaviour) for name, behaviour in containers.items()}
     for name, spec in specs.items():
         spec.name = name
@@ -34,7 +34,7 @@ def pod(bench: Bench, **containers: Behaviour) -> Task:
 
 
 async def up(bench: Bench, task: Task, *names: str) -> str:
-    """Return the task's id once these containers have printed their first lines."""
+    """Start the named containers, wait for their first log lines, and return the task id."""
     await bench.runtime.prepare(task, NOTHING)
     for name in names:
         await bench.runtime.start(task.id, name)
@@ -90,11 +90,11 @@ async def a_container_is_restarted_in_place(bench: Bench) -> None:
     ended = (await bench.runtime.inspect_pod(task_id))["web"]
     assert ended.exit is not None
     assert (ended.running, ended.run_id) == (False, before["web"].run_id)
-    assert not (await bench.runtime.start(task_id, "web")).running, "a start is no restart"
+    assert not (await bench.runtime.start(task_id, "web")).running, "start must not restart"
     again = await bench.runtime.restart(task_id, "web")
     assert again.running
     assert again.run_id not in {"", before["web"].run_id}
-    assert await bench.runtime.restart(task_id, "web") == again, "what runs is left alone"
+    assert await bench.runtime.restart(task_id, "web") == again, "must be a no-op if running"
     after = await bench.runtime.inspect_pod(task_id)
     assert after["log"] == before["log"]
     assert after["web"].address == before["web"].address
@@ -136,7 +136,8 @@ async def one_container_is_entered(bench: Bench) -> None:
     task_id = await up(bench, pod(bench, web=Behaviour(), log=Behaviour()), "log")
     running = bench.runtime.exec(task_id, ["echo", "hi"], None, tty=False, container="log")
     assert b"".join([one.stdout async for one in running]) == b"hi\n"
-    await refuses(WrongState, bench.run(task_id, "echo", "hi"))  # the first one does not run
+    # the first container is not running
+    await refuses(WrongState, bench.run(task_id, "echo", "hi"))
     usage = await bench.runtime.usage(task_id)
     assert usage.pids >= 1
 

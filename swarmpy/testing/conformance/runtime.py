@@ -1,4 +1,4 @@
-"""What a `seams.Runtime` promises to the agent."""
+"""Conformance suite for `seams.Runtime`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ KILLED = 137
 
 @dataclass(slots=True)
 class Bench:
-    """Two runtimes of different nodes, which may share an engine."""
+    """Test fixture: the runtimes of two nodes, which may share a container engine."""
 
     runtime: Runtime
     other: Runtime
@@ -51,7 +51,7 @@ class Bench:
         return task.id
 
     async def running(self, behaviour: Behaviour) -> str:
-        """Return a task's id once its container has printed its first line."""
+        """Start a task, wait for its first log line, and return its id."""
         task_id = await self.prepared(behaviour)
         await self.runtime.start(task_id)
         async with aclosing(self.runtime.logs(task_id, options(follow=True))) as lines:
@@ -67,7 +67,7 @@ class Bench:
         return [(one.stderr, one.data.decode()) async for one in self.runtime.logs(task_id, wanted)]
 
     async def run(self, task_id: str, *argv: str, stdin: bytes | None = None) -> tuple[bytes, int]:
-        """Return what argv prints, and its exit code."""
+        """Execute argv in the container and return its stdout and exit code."""
         given = None if stdin is None else typed(stdin)
         outputs = [one async for one in self.runtime.exec(task_id, argv, given, tty=False)]
         assert [one.exited for one in outputs].index(True) == len(outputs) - 1
@@ -93,7 +93,7 @@ async def refuses(error: type[SwarmPyError], work: Awaitable[object]) -> None:
         said = raised.message
     else:
         raise AssertionError(f"{error.__name__} was not raised")
-    assert said, "an error says what happened"
+    assert said, "the error must have a message"
 
 
 async def it_says_what_it_is(bench: Bench) -> None:
@@ -168,7 +168,7 @@ async def an_exit_code_is_told_and_the_container_stays(bench: Bench) -> None:
     assert ended.exit is not None
     assert ended.exit.code == 3
     assert ended.ports == ()
-    assert await bench.runtime.start(task_id) == ended, "what has ended is never started again"
+    assert await bench.runtime.start(task_id) == ended, "must not restart after an exit"
     assert await bench.runtime.usage(task_id) == Usage(0.0, 0, 0)
 
 
@@ -231,7 +231,7 @@ async def health_ends_with_the_container(bench: Bench) -> None:
     await bench.runtime.stop(task_id, GRACE_S)
     assert [container async for container in told] == []
     ended = await bench.seen(task_id)
-    assert (ended.healthy, ended.unhealthy) == (False, False), "to be stopped is no illness"
+    assert (ended.healthy, ended.unhealthy) == (False, False), "stopped is not unhealthy"
 
 
 async def logs_can_be_chosen_and_followed(bench: Bench) -> None:

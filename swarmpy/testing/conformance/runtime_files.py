@@ -1,4 +1,4 @@
-"""What a `seams.Runtime` promises of files that change in place, and of waiting."""
+"""Conformance suite for `seams.Runtime`: live file updates, disk space and pull progress."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ async def files_change_in_place_while_the_container_runs(bench: Bench) -> None:
     task = bench.task(Behaviour())
     live = FileReference(name="motd", target="/etc/app", on_change=FILE_CHANGE_LIVE)
     task.spec.containers[0].configs.append(live)
-    await bench.runtime.refresh(task, _version(1))  # nothing happens: it is not there yet
+    await bench.runtime.refresh(task, _version(1))  # no-op: the container does not exist yet
     await bench.runtime.prepare(task, _version(1))
     started = await bench.runtime.start(task.id)
     for number in (2, 2, 3):

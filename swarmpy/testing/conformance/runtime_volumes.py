@@ -1,4 +1,4 @@
-"""What a `seams.Runtime` promises about volumes."""
+"""Conformance suite for `seams.Runtime`: volumes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> N
     for _ in range(2):
         await bench.runtime.remove_volume(volume)
     assert volume.id not in await bench.runtime.volume_ids()
-    assert await bench.runtime.inspect(tasks[1].id) is None, "it kept the volume"
+    assert await bench.runtime.inspect(tasks[1].id) is None, "its container must be removed too"
 
 
 async def removing_a_volume_kills_no_other_container_of_a_pod(bench: Bench) -> None:

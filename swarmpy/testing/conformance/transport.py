@@ -1,4 +1,4 @@
-"""What a `seams.Transport` promises to stubs and servicers, whatever carries the bytes."""
+"""Conformance suite for `seams.Transport`, as seen by gRPC stubs and servicers."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from swarmpy.testing.conformance.echo_servicer import Servicer, new_servicer
 from swarmpy.testing.rpc_frames import END_OF_STREAM
 
 SOON_S = 20.0
-"""Far more than a message takes on any transport."""
+"""Timeout for message delivery; far longer than any transport needs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ends:
-    """Who serves, where, and who calls as which node."""
+    """Test fixture: server and client transports, the address, and the client's node id."""
 
     server: Transport
     client: Transport
@@ -48,7 +48,7 @@ Promise: TypeAlias = Callable[[Ends], Awaitable[None]]
 
 @asynccontextmanager
 async def serving(ends: Ends) -> AsyncIterator[tuple[Servicer, grpc.aio.Channel]]:
-    """Serve, connect, and take both down again."""
+    """Start a server and open a channel to it; close both on exit."""
     servicer = new_servicer()
 
     def register(server: grpc.aio.Server) -> None:
@@ -65,13 +65,13 @@ async def serving(ends: Ends) -> AsyncIterator[tuple[Servicer, grpc.aio.Channel]
 
 
 async def raised_by(call: Awaitable[Any]) -> SwarmPyError:
-    """Return the SwarmPyError a call ends with."""
+    """Await a call and return the SwarmPyError that it raises."""
     try:
         with errors_from_the_wire():
             await call
     except SwarmPyError as error:
         return error
-    raise AssertionError("the call ended well")
+    raise AssertionError("the call succeeded unexpectedly")
 
 
 async def the_server_knows_who_calls(ends: Ends) -> None:
@@ -217,7 +217,7 @@ async def reading_and_iterating_one_stream_is_refused(ends: Ends) -> None:
                 pass
         except grpc.aio.UsageError:
             return
-    raise AssertionError("one stream was both read and iterated")
+    raise AssertionError("mixing read() and iteration did not raise UsageError")
 
 
 async def an_address_without_a_server_is_unavailable(ends: Ends) -> None:
@@ -246,7 +246,7 @@ async def an_address_is_served_once(ends: Ends) -> None:
         return
     finally:
         await server.stop(0)
-    raise AssertionError("two servers share an address")
+    raise AssertionError("a second server could listen on the same address")
 
 
 PROMISES: tuple[Promise, ...] = (

@@ -1,1 +1,1 @@
-"""Raft alone under everything that can happen to it, thousands of seeds at a time."""
+"""Simulation of Raft in isolation under heavy faults, fast enough for thousands of seeds."""

@@ -1,4 +1,4 @@
-"""What the judge may see of a member's inside: the one place that reaches into `RaftNode`."""
+"""Accessors for the checker. No other simulation module reads `RaftNode` private state."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def leads(node: RaftNode) -> bool:
 
 
 def snapshot_index(node: RaftNode) -> int:
-    """Return the last entry in the newest durable snapshot, 0 without one."""
+    """Return the last index in the newest durable snapshot, or 0 if there is none."""
     return node._store.index  # noqa: SLF001
 
 
 def holds_durably(node: RaftNode, index: int, term: int) -> bool:
-    """Say whether an entry would be there if the power failed now."""
+    """Return whether the entry would survive a power loss now."""
     raft_log = log_of(node)
     in_log = index <= raft_log.durable_index and raft_log.term_at(index) == term
     return in_log or index <= snapshot_index(node)

@@ -1,4 +1,4 @@
-"""Clients that read, write and swap registers, follow the leader, and remember all of it."""
+"""Simulated clients that read, write and swap registers on the leader and record a history."""
 
 from __future__ import annotations
 
@@ -17,33 +17,33 @@ from swarmpy.testing.raft_sim.registers import entry_of
 KEYS = ("x", "y", "z")
 THINK_S = 0.08
 AT_ONCE = (1, 1, 1, 4)
-"""How many operations a client begins at a time."""
+"""Choices for the number of operations that a client starts concurrently."""
 LOSS = 0.02
-"""How often a request, or an answer, never arrives."""
+"""Probability that a request or a response is lost."""
 NETWORK_S = (0.0005, 0.01)
 PATIENCE_S = (0.05, 1.0)
 NEVER_HAPPENED = (NotLeader, StorageFull, Unreachable)
 
 
 class Clients:
-    """All clients of a quorum, and the history they made together."""
+    """All clients of a Raft cluster and their shared history."""
 
     def __init__(self, quorum: Quorum, count: int) -> None:
         self.done: dict[float, Operation] = {}
-        """By the moment it was invoked; what is under way is of unknown outcome."""
+        """Operations by invocation time. Those still in flight have an unknown outcome."""
         self._quorum = quorum
         self._moments = itertools.count(1)
         self._numbers = itertools.count(1)
         self._clients = [_Client(self, quorum, number) for number in range(count)]
 
     async def run(self) -> None:
-        """Ask for this and that until cancelled."""
+        """Issue random operations until cancelled."""
         async with TaskGroup() as tasks:
             for client in self._clients:
                 tasks.create_task(client.run())
 
     async def use_all(self, leader: SimulatedMember) -> bool:
-        """Write and read every register once more; False when something was refused."""
+        """Write and read every register once. Return False if any operation was rejected."""
         client = self._clients[0]
         done = []
         for key in KEYS:
@@ -69,7 +69,7 @@ class _Client:
         self._quorum = quorum
         self._rng = quorum.rng(f"client {number}")
         self._leader = ""
-        """Whom it asks; anybody while that is unknown."""
+        """The presumed leader. While it is empty, requests go to a random member."""
         self._last_seen: dict[str, Value] = {}
 
     async def run(self) -> None:
@@ -81,7 +81,7 @@ class _Client:
                     tasks.create_task(self.one(self._choose(number), number, self._target()))
 
     async def one(self, operation: Operation, number: int, target: SimulatedMember) -> bool:
-        """Do one operation on one member and remember it; False when it failed for sure."""
+        """Run one operation on a member and record it. Return False if it definitely failed."""
         moment = self._clients.moment()
         done = self._clients.done
         done[moment] = replace(operation, invoked=moment)
@@ -103,7 +103,7 @@ class _Client:
         return replace(operation, seen=answer.value, completed=self._clients.moment())
 
     async def _ask(self, operation: Operation, number: int, target: SimulatedMember) -> object:
-        """Return a `_Met`, an error, or None when no answer came."""
+        """Return the result, an error, or None if no response arrived."""
         await asyncio.sleep(self._rng.uniform(*NETWORK_S))
         if self._rng.random() < LOSS:
             return None
@@ -117,7 +117,7 @@ class _Client:
     async def _work(
         self, operation: Operation, number: int, target: SimulatedMember, node: RaftNode
     ) -> _Met:
-        """Run in the member's process."""
+        """Execute the operation inside the member's process."""
         if operation.kind == "read":
             await node.read_barrier()
             return _Met(target.machine.get(operation.key))
@@ -126,7 +126,7 @@ class _Client:
         self._quorum.judge.acknowledged(node, index, entry, self._quorum.nodes)
         return _Met(target.machine.met[index])
 
-    # --- choices
+    # --- random choices
 
     def _choose(self, number: int) -> Operation:
         key = self._rng.choice(KEYS)
@@ -146,7 +146,7 @@ class _Client:
 
 
 class _Met:
-    """What an operation found in its register."""
+    """The register value that an operation observed."""
 
     def __init__(self, value: Value) -> None:
         self.value = value

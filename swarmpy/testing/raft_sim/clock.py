@@ -1,4 +1,4 @@
-"""A member's own clock: it runs too fast or too slow, and stands still for its tasks in a pause."""
+"""A per-member clock that can drift and pause."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from swarmpy.testing.clock import EPOCH_S
 
 
 class DriftingClock:
-    """Implements `seams.Clock`. Monotonic time goes on in a pause, as it does for a stopped
-    process; whoever sleeps wakes up after it.
+    """Implements `seams.Clock`.
+
+    As for a stopped process, monotonic time advances during a pause and sleepers wake after it.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, skew_s: float = 0.0) -> None:
@@ -17,7 +18,7 @@ class DriftingClock:
         self._loop = loop
         self._rate = 1.0
         self._since = (loop.time(), 0.0)
-        """A moment, and what `monotonic` said then."""
+        """The loop time and the `monotonic` reading at the last rate change."""
         self._goes_on = asyncio.Event()
         self._goes_on.set()
 
@@ -32,7 +33,7 @@ class DriftingClock:
         self._goes_on.set()
 
     def drift(self, rate: float) -> None:
-        """Let `rate` seconds pass here in each second."""
+        """Make this clock advance `rate` seconds per simulated second."""
         self._since = (self._loop.time(), self.monotonic())
         self._rate = rate
 
@@ -48,5 +49,5 @@ class DriftingClock:
         await self._goes_on.wait()
 
     async def goes_on(self) -> None:
-        """Return at once, or after the pause."""
+        """Wait until the clock is not paused."""
         await self._goes_on.wait()

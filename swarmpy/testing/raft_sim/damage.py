@@ -1,7 +1,7 @@
-"""Bit rot where it must be noticed: in what is known to have been durable.
+"""Injects bit rot where Raft must detect it: in data that is provably durable.
 
-A torn tail that a crash left behind may hide that the last record before it was synced, from
-every log there can be. So no bit is flipped there, unless the tail is whole.
+After a torn tail, no log format can prove that the last complete record was synced. That record is
+therefore only corrupted if the tail is intact.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from swarmpy.testing.raft_sim.member import DIRECTORY
 
 
 def damage(disk: FaultyDisk, sealing: Sealing, rng: random.Random) -> Path | None:
-    """Flip one bit in the log or in the snapshot; return where, None when nothing is proven."""
+    """Flip one bit in the log or a snapshot. Return the file, or None if none qualifies."""
     places = [(path, _durable_bytes(disk.read(path), path, sealing)) for path in _log(disk)]
     snapshots = [DIRECTORY / "snapshots" / name for name in disk.list_dir(DIRECTORY / "snapshots")]
     places += [(path, len(disk.read(path))) for path in snapshots]

@@ -1,7 +1,7 @@
-"""Fate, as a seed plays it. Each seed has its own few kinds of trouble, and all of it passes.
+"""Seeded injection of temporary faults for the Raft simulation.
 
-A seed that had every kind would spend most of its time without a leader: a diet of a few
-reaches further into each.
+Each seed uses a small random subset of the fault types. With all of them the cluster would be
+leaderless most of the time, so a subset tests each one more deeply.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from swarmpy.testing.raft_sim.member import SYNC_S, SimulatedMember
 from swarmpy.testing.raft_sim.quorum import Quorum
 
 PAUSE_S = (0.02, 0.5)
-"""Between two faults."""
+"""Range of the interval between faults."""
 LASTS_S = (0.05, 1.2)
 DIET = (2, 5)
-"""Kinds of trouble in a seed."""
+"""Range of the number of fault types per seed."""
 AT_ONCE = 3
 
 
 class Faults:
-    """Makes trouble for a while; `Quorum.heal` ends what is left of it."""
+    """Injects random faults for a period. `Quorum.heal` clears any that remain."""
 
     def __init__(self, quorum: Quorum) -> None:
         self._quorum = quorum
@@ -50,10 +50,10 @@ class Faults:
         )
         self._diet = self._rng.sample(kinds, self._rng.randint(*DIET))
         names = sorted(kind.__name__.strip("_") for kind in self._diet)
-        quorum.story.tell("DIET", kinds=" ".join(names))
+        quorum.story.tell("FAULT_TYPES", kinds=" ".join(names))
 
     async def run(self, seconds: float) -> None:
-        """Make trouble for so long; return when all of it has passed."""
+        """Inject faults for the given duration, then wait until all have ended."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + seconds
         async with TaskGroup() as faults:
@@ -85,7 +85,7 @@ class Faults:
         self._busy.discard(member.name)
 
     async def _black_out(self) -> None:
-        """Cut the power of all at one moment, with something on its way to every disk."""
+        """Cut power to all members at once, with writes in flight to every disk."""
         members = list(self._quorum.members.values())
         for member in members:
             member.disk.sync_s = 0.05
@@ -98,7 +98,7 @@ class Faults:
             await self._quorum.start_again(member)
 
     async def _pause(self) -> None:
-        """Stop a process and let it go on: a leader believes it leads still."""
+        """Pause and resume a process. A paused leader resumes still acting as the leader."""
         member = self._leader_or_any()
         self._tell("PAUSE", member)
         member.pause()
@@ -106,7 +106,7 @@ class Faults:
         member.resume()
 
     async def _drift(self) -> None:
-        """Let every clock run at its own rate, and tell another time of day."""
+        """Give every clock a random rate and wall-clock skew."""
         members = list(self._quorum.members.values())
         for member in members:
             member.clock.skew_s = self._rng.uniform(-1e4, 1e4)
@@ -119,7 +119,7 @@ class Faults:
     # --- the network
 
     async def _isolate(self) -> None:
-        """Cut a member off from all others, perhaps one way only."""
+        """Partition a member from all others, sometimes in one direction only."""
         member = self._leader_or_any()
         ways = self._rng.choice(("in", "out", "both"))
         self._tell("ISOLATE", member, ways=ways)
@@ -134,13 +134,14 @@ class Faults:
             self._mend(member.name, other)
 
     async def _mislead(self) -> None:
-        """Cut a leader off whose clock is slow from members in a hurry: for a while it leads as
-        far as it knows, and so does another.
+        """Isolate the leader, slow its clock and speed up the others' clocks.
+
+        For a while, both the old and a new leader consider themselves the leader.
         """
         leader = self._quorum.leader()
         if leader is None:
             return
-        self._tell("MISLEAD", leader)
+        self._tell("STALE_LEADER", leader)
         others = [member for member in self._quorum.members.values() if member is not leader]
         leader.clock.drift(0.3)
         for other in others:
@@ -162,11 +163,11 @@ class Faults:
         self._mend(a, b)
 
     async def _bad_weather(self) -> None:
-        """Lose, double and delay frames between some members, or between all."""
+        """Drop, duplicate and delay frames between some or all members."""
         pairs = [(a, b) for a in self._quorum.members for b in self._quorum.members if a != b]
         pairs = pairs if self._rng.random() < 0.5 else self._rng.sample(pairs, len(pairs) // 3)
         loss, twice, late = (self._rng.choice((0.0, 0.1, 0.4)) for _ in range(3))
-        self._quorum.story.tell("WEATHER", loss=loss, twice=twice, late=late, ways=len(pairs))
+        self._quorum.story.tell("LOSSY", loss=loss, twice=twice, late=late, ways=len(pairs))
         for pair in pairs:
             way = self._quorum.network.way(*pair)
             way.loss, way.twice, way.late = loss, twice, late
@@ -203,7 +204,7 @@ class Faults:
         member.disk.free()
 
     async def _fail_disk(self) -> None:
-        """Let a disk answer EIO: the process must end, and what it had not synced is lost."""
+        """Make a disk return EIO. The process must exit, and its unsynced data is lost."""
         member = self._member()
         if member.name in self._busy:
             return
@@ -219,7 +220,7 @@ class Faults:
         self._busy.discard(member.name)
 
     async def _rot(self) -> None:
-        """Flip a bit of something durable: the member must refuse to start on it."""
+        """Flip a bit in durable data. The member must then refuse to start."""
         member = self._member()
         if not self._quorum.may_lose_one() or member.name in self._busy:
             return
@@ -233,7 +234,10 @@ class Faults:
         self._busy.discard(member.name)
 
     async def _must_not_start(self, member: SimulatedMember, *, in_log: bool) -> None:
-        """A damaged snapshot may be done without, where the log reaches back far enough."""
+        """Require a corrupt log to prevent startup.
+
+        A corrupt snapshot is tolerated if the log reaches back far enough.
+        """
         try:
             await member.start()
         except StorageCorrupt:
@@ -243,9 +247,9 @@ class Faults:
             self._quorum.story.tell("NOT_STARTED", member=member.name, error=str(error))
         else:
             if in_log:
-                self._quorum.story.blame(f"{member.name} starts with a damaged log")
+                self._quorum.story.blame(f"{member.name} started with a corrupt log")
 
-    # --- choices
+    # --- random choices
 
     async def _last(self) -> None:
         await asyncio.sleep(self._rng.uniform(*LASTS_S))

@@ -1,14 +1,14 @@
-"""What must always hold of Raft, looked at whenever a member speaks, applies or comes back.
+"""Checks Raft's safety properties whenever a member sends, applies an entry or restarts.
 
-| | |
+| property | meaning |
 |---|---|
-| election safety | one leader in a term |
-| log matching | an entry's index and term say what it is, and what is before it |
-| leader completeness | a new leader holds everything that was committed in terms before its own |
-| state equality | all members are in the same state after the same entry |
-| commits | a member's commit index never goes back, and nobody commits something else there |
-| durable acks | what a client was told of is on the disks of a majority at that moment |
-| recovery | what a member called durable is there when it comes back |
+| election safety | at most one leader per term |
+| log matching | an entry's index and term determine its content and all earlier entries |
+| leader completeness | a new leader has every entry committed in earlier terms |
+| state equality | all members have the same state after the same entry |
+| commits | a commit index never decreases, and all members commit the same entry at an index |
+| durable acks | an entry is durable on a majority when it is acknowledged to a client |
+| recovery | entries that a member reported as durable survive its restart |
 
 Source: Ongaro, Ousterhout 2014, figure 3.
 """
@@ -31,15 +31,15 @@ from swarmpy.testing.story import Story
 
 
 class Judge:
-    """Blames in the story; knows what all members together have done so far."""
+    """Tracks the combined history of all members and records violations in the trace."""
 
     def __init__(self, story: Story) -> None:
         self._story = story
         self._leaders: dict[int, str] = {}
         self._committed: dict[int, tuple[int, int, int]] = {}
-        """Index -> term and checksum of the entry, term in which it was seen committed first."""
+        """Index -> (entry term, entry checksum, term in which it was first seen committed)."""
         self._entries: dict[tuple[int, int], tuple[int, int]] = {}
-        """(index, term) -> checksum of the entry, term of the one before."""
+        """(index, term) -> (entry checksum, term of the previous entry)."""
         self._states: dict[int, int] = {}
         """Index -> checksum of the state after it."""
         self._applied: dict[int, bytes] = {}
@@ -48,21 +48,21 @@ class Judge:
 
     @property
     def counts(self) -> dict[str, int]:
-        """Return how much there was to judge: a seed without any shows nothing."""
+        """Return how many events were checked. A seed with none proves nothing."""
         return {
             "leaders": len(self._leaders),
             "committed": len(self._committed),
             "acknowledged": len(self._acknowledged),
         }
 
-    # --- what it is shown
+    # --- observations
 
     def spoke(self, name: str, node: RaftNode) -> None:
-        """Look at a member that sends something."""
+        """Check a member that is sending a message."""
         commit_index = core_of(node).commit_index
         seen = self._commit_seen.get(name, 0)
         if commit_index < seen:
-            self._story.blame(f"{name} took its commit index back from {seen} to {commit_index}")
+            self._story.blame(f"commit index of {name} decreased from {seen} to {commit_index}")
         if commit_index > seen:
             self._commit_seen[name] = commit_index
             self._note_commits(name, node, seen, commit_index)
@@ -71,14 +71,14 @@ class Judge:
             self._note_leader(name, node, term)
 
     def changed(self, name: str, index: int, entry: bytes | None, digest: int) -> None:
-        """Look at a state machine that applied an entry, or was restored at one."""
+        """Check a state machine that applied an entry or was restored to an index."""
         if self._states.setdefault(index, digest) != digest:
-            self._story.blame(f"{name} is in another state than others after entry {index}")
+            self._story.blame(f"{name} has divergent state after entry {index}")
         if entry is not None and self._applied.setdefault(index, entry) != entry:
-            self._story.blame(f"{name} applied something else at entry {index}")
+            self._story.blame(f"{name} applied a different entry at index {index}")
 
     def acknowledged(self, leader: RaftNode, index: int, entry: bytes, all_: Nodes) -> None:
-        """Look at the disks when a client learns that its entry is written."""
+        """Check that an entry acknowledged to a client is durable on a majority."""
         self._acknowledged[index] = entry
         raft_log = log_of(leader)
         term = raft_log.term_at(index)
@@ -87,10 +87,10 @@ class Judge:
         holders = {name for name, node in all_.items() if holds_durably(node, index, term)}
         electorates = (raft_log.members, raft_log.members_at(core_of(leader).commit_index))
         if not any(len(holders & set(e)) * 2 > len(e) for e in electorates):
-            self._story.blame(f"entry {index} was acknowledged, and only {holders} hold it")
+            self._story.blame(f"entry {index} was acknowledged but is durable only on {holders}")
 
     def came_back(self, name: str, before: RaftNode | None, node: RaftNode) -> None:
-        """Compare what a member said was durable with what it found on its disk."""
+        """Check that a restarted member recovered every entry it had reported as durable."""
         self._commit_seen[name] = 0
         if before is None:
             return
@@ -103,29 +103,29 @@ class Judge:
                 return
 
     def compare_logs(self, nodes: Nodes) -> None:
-        """Look at every entry of every log."""
+        """Check the log matching property on every entry of every log."""
         for name, node in nodes.items():
             previous_term: int | None = None
             for command, index, term in log_of(node).entries:
                 if previous_term is not None:
                     entry = (zlib.crc32(command), previous_term)
                     if self._entries.setdefault((index, term), entry) != entry:
-                        self._story.blame(f"{name} holds another entry {index} of term {term}")
+                        self._story.blame(f"{name} has a conflicting entry {index} of term {term}")
                         return
                 previous_term = term
 
     def lost(self) -> Iterable[str]:
-        """Return what was acknowledged and is not what was applied, or was applied twice."""
+        """Yield a violation for each acknowledged entry that was lost or any applied twice."""
         for index, entry in sorted(self._acknowledged.items()):
             if self._applied.get(index) != entry:
-                yield f"{entry!r} was acknowledged at entry {index} and is not there"
+                yield f"{entry!r} was acknowledged at entry {index} but was lost"
         places: dict[bytes, int] = {}
         for index, entry in sorted(self._applied.items()):
             if entry in places:
                 yield f"{entry!r} was applied at entry {places[entry]} and again at {index}"
             places[entry] = index
 
-    # --- inside
+    # --- internals
 
     def _note_commits(self, name: str, node: RaftNode, seen: int, commit_index: int) -> None:
         raft_log = log_of(node)
@@ -136,22 +136,24 @@ class Judge:
             known = self._committed.setdefault(index, (term, checksum, term_now))
             if known[:2] != (term, checksum):
                 self._story.blame(
-                    f"{name} committed entry {index} of term {term}, others that of {known[0]}"
+                    f"{name} committed entry {index} of term {term}, but others of term {known[0]}"
                 )
             if command[0] == TRANSACTION and self._applied.get(index, command[1:]) != command[1:]:
-                self._story.blame(f"{name} committed entry {index}, others applied another")
+                self._story.blame(
+                    f"{name} committed entry {index}, but others applied a different one"
+                )
 
     def _note_leader(self, name: str, node: RaftNode, term: int) -> None:
         other = self._leaders.setdefault(term, name)
         if other != name:
-            self._story.blame(f"{name} leads in term {term}, and so does {other}")
+            self._story.blame(f"{name} and {other} are both leader in term {term}")
         raft_log = log_of(node)
         for index, (entry_term, _, seen_in) in self._committed.items():
             is_due = seen_in < term and index >= raft_log.first_index
             if is_due and raft_log.term_at(index) != entry_term:
-                self._story.blame(f"{name} leads in term {term} without entry {index}")
+                self._story.blame(f"{name} is leader in term {term} without entry {index}")
                 return
 
 
 Nodes = Mapping[str, RaftNode]
-"""Every member's node by name; of those that are down, the one that was there last."""
+"""Each member's node by name. For a member that is down, its most recent node."""

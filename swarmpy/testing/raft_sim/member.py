@@ -1,4 +1,4 @@
-"""One member: a real RaftNode on a disk, a clock and a network of its own."""
+"""A simulated Raft member: a real RaftNode with its own fake disk, clock and network endpoint."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ DIRECTORY = Path("/raft")
 CLUSTER_ID = "simulated"
 SYNC_S = 0.002
 DEAF_S = 0.03
-"""How long after a pause a member may not hear its peers yet."""
+"""Maximum delay after a pause before a member receives its peers' messages."""
 
 SETTINGS = RaftSettings(
     election_min_s=0.3,
@@ -49,17 +49,17 @@ SETTINGS = RaftSettings(
     catch_up_s=1.5,
     inbox_frames=64,
 )
-"""Everything small: each limit is reached, and a seed is short."""
+"""Small limits, so that a short run reaches each of them."""
 
 
 class SimulatedMember:
-    """Its disk and its clock outlive its crashes."""
+    """A member whose disk and clock survive its crashes."""
 
     def __init__(self, name: str, quorum: Quorum) -> None:
         self.name = name
         self.address = f"{name}:4242"
         self.node: RaftNode | None = None
-        """The last one there was, also while it is down."""
+        """The most recent node. It is kept while the member is down."""
         self.machine: Registers
         self.clock = DriftingClock(asyncio.get_running_loop())
         self.disk = FaultyDisk(quorum.rng(f"disk {name}"), self.clock, SYNC_S)
@@ -67,9 +67,9 @@ class SimulatedMember:
         rng = quorum.rng(f"sealing {name}")
         self.sealing = Sealing(CLUSTER_ID, DataKeys.create(rng), rng)
         self.may_fail = False
-        """Its disk fails now: that it ends of it is as it should be."""
+        """Set while its disk is failing, when an exit is expected."""
         self.is_lost = False
-        """Its disk is damaged for good: it must never start again."""
+        """Set once its disk is permanently corrupt. It must never start again."""
         self._quorum = quorum
         self._rng = quorum.rng(f"member {name}")
         self._peers: HostilePeers
@@ -84,14 +84,14 @@ class SimulatedMember:
     def leads(self) -> bool:
         return self.is_up and self.node is not None and self.node.leadership.is_self
 
-    # --- life
+    # --- lifecycle
 
     async def start(self, bootstrap: dict[str, str] | None = None) -> None:
-        """Start from what is on the disk.
+        """Start from the state on disk.
 
         Raises:
-            StorageCorrupt: it is damaged.
-            OSError: it is full, or fails.
+            StorageCorrupt: the stored state is corrupt.
+            OSError: the disk is full or failing.
         """
         assert not self.is_up
         assert not self.is_lost
@@ -124,7 +124,7 @@ class SimulatedMember:
         self._quorum.story.tell("START", member=self.name)
 
     async def crash(self) -> None:
-        """Lose power: what was not synced is gone, or garbled."""
+        """Simulate a power loss, which drops or garbles unsynced data."""
         self.disk.switch_off()
         could_fail, self.may_fail = self.may_fail, True
         await self.kill()
@@ -132,7 +132,7 @@ class SimulatedMember:
         self.disk.switch_on()
 
     async def kill(self) -> None:
-        """End the process at once; the disk keeps what was written."""
+        """Kill the process. The disk keeps all written data."""
         self.resume()
         running, self._running = self._running, None
         if running is None or self.node is None:
@@ -145,7 +145,7 @@ class SimulatedMember:
         await self.node.close()
 
     def pause(self) -> None:
-        """Stop it where it is, as SIGSTOP does."""
+        """Suspend the process, as SIGSTOP does."""
         if self.is_up:
             self.clock.pause()
             self._peers.pause()
@@ -155,12 +155,12 @@ class SimulatedMember:
             self.clock.resume()
             self._peers.resume(self._rng.uniform(0.0, DEAF_S))
 
-    # --- work
+    # --- requests
 
     def serve(self, work: Callable[[RaftNode], Awaitable[T]]) -> asyncio.Task[T | SwarmPyError]:
-        """Let the process do something; its result is an error when it raised one of ours.
+        """Run `work` in the member's process. A SwarmPyError is returned instead of raised.
 
-        The task is cancelled when the process ends: its caller knows nothing then.
+        If the process exits, the task is cancelled and the outcome is unknown.
         """
         task = self._quorum.tasks.create_task(self._serve(work))
         self._serving[task] = None
@@ -183,7 +183,7 @@ class SimulatedMember:
         except StorageCorrupt as error:
             self._quorum.story.tell("DIED", member=self.name, error=str(error))
             if not self.may_fail:
-                self._quorum.story.blame(f"{self.name} ended: {error}")
+                self._quorum.story.blame(f"{self.name} exited: {error}")
 
     def _ended(self, running: asyncio.Task[None]) -> None:
         error = None if running.cancelled() else running.exception()
@@ -196,4 +196,4 @@ class SimulatedMember:
 
 
 class Unreachable(Unavailable):
-    """Nobody was there to ask: nothing has happened."""
+    """The member was down, so the request had no effect."""

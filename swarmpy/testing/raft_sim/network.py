@@ -1,11 +1,11 @@
-"""The network between members at its worst: two modes, chosen by the seed.
+"""An unreliable network between Raft members. The seed selects one of two modes.
 
-    links    frames arrive in order while a link lasts, late when they were lost or held by a
-             cut; when it breaks, all that is under way is gone: what `seams.PeerNetwork` promises
-    packets  each frame takes its own way: lost, late, twice, after newer ones, after the link
-             broke, after its sender or its receiver has died and come back
+    links    Frames arrive in order while a link is up, delayed by loss or a partition. When the
+             link breaks, frames in flight are dropped. This is the `seams.PeerNetwork` contract.
+    packets  Frames travel independently. They can be lost, delayed, duplicated or reordered, and
+             can arrive after the link broke or after either end restarted.
 
-Raft needs no more than the second, so it must survive it.
+Raft assumes no more than the second mode, so it must tolerate it.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from typing import Protocol
 
 LATENCY_S = (0.0005, 0.008)
 LINK_S = (0.005, 0.1)
-"""How long it takes to make a link."""
+"""Range of the time to establish a link."""
 RETRANSMIT_S = 0.1
 LATE_S = 1.5
-"""The longest delay of a packet that takes a detour."""
+"""Maximum extra delay of a late packet."""
 
 
 class End(Protocol):
@@ -48,13 +48,13 @@ class Way:
     late: float = 0.0
     cut: bool = False
     queue: deque[bytes] = field(default_factory=deque)
-    """In order, on a link."""
+    """Frames in flight, in links mode."""
     timers: int = 0
     last_at_s: float = 0.0
 
 
 class HostileNetwork:
-    """All ends, and what lies between them."""
+    """All endpoints and the links between them."""
 
     def __init__(self, rng: random.Random, *, in_order: bool) -> None:
         self.in_order = in_order
@@ -62,10 +62,10 @@ class HostileNetwork:
         self._ends: dict[str, End] = {}
         self._ways: dict[tuple[str, str], Way] = {}
         self._links: dict[tuple[str, str], int] = {}
-        """(lesser, greater) -> which link between the two it is."""
+        """(lower name, higher name) -> serial number of the current link."""
         self._made = 0
 
-    # --- what ends do
+    # --- endpoint API
 
     def open(self, end: End) -> None:
         self._ends[end.name] = end
@@ -76,7 +76,7 @@ class HostileNetwork:
         self.review(name)
 
     def review(self, name: str) -> None:
-        """Make and drop links as the end called `name` and the others want them now."""
+        """Create and drop the links of endpoint `name` to match the current peer lists."""
         for other in [*self._ends, *(n for pair in self._links for n in pair)]:
             pair = _pair(name, other)
             if other == name:
@@ -88,7 +88,7 @@ class HostileNetwork:
                 asyncio.get_running_loop().call_later(delay_s, self._make_link, pair)
 
     def send(self, source: str, target: str, frame: bytes) -> bool:
-        """Let a frame go its way; False when there is no link."""
+        """Send a frame. Return False if there is no link."""
         if _pair(source, target) not in self._links:
             return False
         way = self.way(source, target)
@@ -105,13 +105,13 @@ class HostileNetwork:
             loop.call_later(delay_s, self._arrive, source, target, frame)
         return True
 
-    # --- what fate does
+    # --- fault injection
 
     def way(self, source: str, target: str) -> Way:
         return self._ways.setdefault((source, target), Way())
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing pass; a link breaks of it when it lasts."""
+        """Block one direction. The link breaks if the partition lasts."""
         self.way(source, target).cut = True
         pair = _pair(source, target)
         link = self._links.get(pair)
@@ -131,7 +131,7 @@ class HostileNetwork:
             self.mend(source, target)
 
     def break_link(self, a: str, b: str) -> None:
-        """End the link; what is under way on it never arrives. Another one follows."""
+        """Break the link and drop its queued frames. It is then re-established."""
         if self._links.pop(_pair(a, b), None) is None:
             return
         for source, target in ((a, b), (b, a)):
@@ -140,10 +140,10 @@ class HostileNetwork:
                 self._ends[source].link_changed(target, up=False)
         self.review(a)
 
-    # --- inside
+    # --- internals
 
     def _is_wanted(self, pair: tuple[str, str]) -> bool:
-        """Say whether both let the other in, and one knows whom to dial."""
+        """Return whether both ends accept each other and at least one can dial the other."""
         a, b = (self._ends.get(name) for name in pair)
         if a is None or b is None:
             return False
@@ -173,7 +173,7 @@ class HostileNetwork:
         return delay_s
 
     def _flush(self, source: str, target: str) -> None:
-        """Set a timer for each frame without one: timers say when, the queue says which."""
+        """Set a timer for each unscheduled frame. Each timer delivers the head of the queue."""
         way = self.way(source, target)
         loop = asyncio.get_running_loop()
         while not way.cut and way.timers < len(way.queue):

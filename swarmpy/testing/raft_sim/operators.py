@@ -1,4 +1,4 @@
-"""People who change the members meanwhile: add, remove, remove the leader, hand over the lead."""
+"""Simulated operators who add and remove members (also the leader) and transfer leadership."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ PATIENCE_S = 4.0
 
 
 class Operators:
-    """One change after the other; each may fail, or end without anybody knowing how."""
+    """Makes one change at a time. Each may fail or have an unknown outcome."""
 
     def __init__(self, quorum: Quorum) -> None:
         self._quorum = quorum
         self._rng = quorum.rng("operators")
 
     async def run(self) -> None:
-        """Change this and that until cancelled; a lost member is replaced first."""
+        """Make random changes until cancelled. Removing a lost member takes priority."""
         while True:
             await asyncio.sleep(self._rng.uniform(*PAUSE_S))
             if self._quorum.replacing is not None:
@@ -33,7 +33,7 @@ class Operators:
                 await self._transfer()
 
     async def replace_lost(self) -> bool:
-        """Take out the member whose disk is lost; False when that was not possible now."""
+        """Remove the member whose disk was lost. Return False if that is not possible yet."""
         lost = self._quorum.replacing
         if lost is not None and await self._remove(lost):
             self._quorum.replacing = None
@@ -49,7 +49,7 @@ class Operators:
         await self._rng.choice(kinds)()
 
     async def _add(self) -> None:
-        """Add a new member, or one whose addition ended in the unknown."""
+        """Add a new member, or retry an addition whose outcome was unknown."""
         known = self._members()
         strangers = [m for name, m in self._quorum.members.items() if name not in known]
         newcomer = strangers[0] if strangers else self._quorum.add()
@@ -79,7 +79,7 @@ class Operators:
         await self._do("transfer", lambda node: node.transfer_leadership())
 
     async def _do(self, what: str, work: Callable[[RaftNode], Awaitable[None]]) -> bool:
-        """Ask the leader; False when it failed or nobody knows."""
+        """Run a request on the leader. Return False if it failed or its outcome is unknown."""
         leader = self._quorum.leader()
         if leader is None:
             return False
@@ -92,7 +92,7 @@ class Operators:
         return answer is None
 
     def _members(self) -> list[str]:
-        """Return the members as the leader knows them; all there are when nobody leads."""
+        """Return the leader's member list, or all simulated members if there is no leader."""
         leader = self._quorum.leader()
         if leader is None or leader.node is None:
             return sorted(self._quorum.members)

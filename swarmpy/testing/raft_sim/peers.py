@@ -1,4 +1,4 @@
-"""A member's end of the hostile network; while it is paused, everything waits at its door."""
+"""A member's endpoint on the unreliable network. It buffers events while the member is paused."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ class HostilePeers:
         self._network = network
         self._name = name
         self._before_send = before_send
-        """Called within the member's turn, whenever it says something."""
+        """Called synchronously before each frame that the member sends."""
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
         self._on_link: Callable[[str, bool], None] = lambda _peer, _up: None
         self._peers: Mapping[str, str] | None = None
         self._open_to_others = False
         self._waiting: list[Callable[[], None]] | None = None
-        """What came in a pause; None while there is none."""
+        """Events buffered during a pause; None when not paused."""
 
     @property
     def name(self) -> str:
@@ -72,8 +72,9 @@ class HostilePeers:
             self._waiting = []
 
     def resume(self, delay_s: float) -> None:
-        """Let in what waits, after a delay: a process that goes on may think, and hear its
-        clients, before it reads what its peers have said.
+        """Deliver the buffered events after a delay.
+
+        A resumed process may run timers and serve clients before it reads its peers' messages.
         """
         asyncio.get_running_loop().call_later(delay_s, self._let_all_in)
 

@@ -1,4 +1,4 @@
-"""The members of one simulated quorum, their network, and who judges them."""
+"""A simulated Raft cluster: its members, their network and the safety checker."""
 
 from __future__ import annotations
 
@@ -16,15 +16,14 @@ from swarmpy.testing.story import Story
 
 SIZES = (3, 3, 5)
 LOOK_S = 0.25
-"""Between two comparisons of all logs."""
+"""Interval between comparisons of all logs."""
 
 SETTLE_S = 15.0
-"""How long all may take to agree once nothing disturbs them: several lost elections, and every
-log brought up to date."""
+"""Time allowed to converge after faults end: several failed elections plus log catch-up."""
 
 
 class Quorum:
-    """Founders called m1, m2...; in half of all seeds others come and go."""
+    """The initial members are m1, m2, ... In half of the seeds the membership changes."""
 
     def __init__(self, seed: int, tasks: TaskGroup) -> None:
         self.seed = seed
@@ -44,11 +43,11 @@ class Quorum:
         self.story.tell("QUORUM", seed=seed, size=self._size, in_order=in_order)
 
     def rng(self, purpose: str) -> random.Random:
-        """Return a source of chance of its own, so that no part disturbs another's."""
+        """Return an independent RNG stream, so that components do not affect each other."""
         return random.Random(f"{self.seed}/raft/{purpose}")
 
     def add(self) -> SimulatedMember:
-        """Make a member that does not run yet; names are never used twice."""
+        """Create a member without starting it. Names are never reused."""
         name = f"m{len(self.members) + len(self.gone) + 1}"
         self.members[name] = SimulatedMember(name, self)
         return self.members[name]
@@ -70,7 +69,7 @@ class Quorum:
             await member.kill()
 
     async def start_again(self, member: SimulatedMember) -> None:
-        """Start a member that is down; a full or failing disk leaves it there."""
+        """Restart a member that is down. It stays down if its disk is full or failing."""
         if member.is_up or member.is_lost or member.name in self.gone:
             return
         try:
@@ -78,11 +77,12 @@ class Quorum:
         except OSError as error:
             self.story.tell("NOT_STARTED", member=member.name, error=str(error))
         except StorageCorrupt as error:
-            self.story.blame(f"{member.name} does not start: {error}")
+            self.story.blame(f"{member.name} failed to start: {error}")
 
     def may_lose_one(self) -> bool:
-        """Say whether a member may be lost for good: those that stay must be a majority, also
-        when a change of members that is under way takes out another.
+        """Return whether the cluster can lose a member permanently.
+
+        The rest must form a majority even if a pending membership change removes another one.
         """
         leader = self.leader()
         if self.replacing is not None or leader is None or leader.node is None:
@@ -90,18 +90,18 @@ class Quorum:
         return len(leader.node.members()) > (3 if self.changes_members else 2)
 
     async def retire(self, name: str) -> None:
-        """Stop a member that was removed, for good."""
+        """Permanently stop a member that was removed."""
         member = self.members.pop(name)
         self.gone[name] = member
         await member.kill()
 
     def leader(self) -> SimulatedMember | None:
-        """Return the newest leader there is."""
+        """Return the leader with the highest term, if any."""
         leaders = [m for m in self.members.values() if m.leads]
         return max(leaders, key=_term, default=None)
 
     async def heal(self) -> None:
-        """End all trouble."""
+        """Clear all faults and restart the members that are down."""
         self.network.mend_all()
         for member in list(self.members.values()):
             member.disk.free()
@@ -113,8 +113,9 @@ class Quorum:
             await self.start_again(member)
 
     async def settled(self) -> SimulatedMember | None:
-        """Wait until all members have applied the same; return the leader, None if it takes
-        too long.
+        """Wait until all members have applied the same index.
+
+        Return the leader, or None on timeout.
         """
         loop = asyncio.get_running_loop()
         end_s = loop.time() + SETTLE_S
@@ -126,7 +127,7 @@ class Quorum:
         return None
 
     async def watch_logs(self) -> None:
-        """Compare all logs now and then, until cancelled."""
+        """Compare all logs periodically until cancelled."""
         while True:
             await asyncio.sleep(LOOK_S)
             self.judge.compare_logs(self.nodes)

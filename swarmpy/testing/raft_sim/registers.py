@@ -1,4 +1,4 @@
-"""What the members replicate: a register for each key, and what every entry met there."""
+"""The replicated state machine of the Raft simulation: one register per key."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from swarmpy.testing.linearizability import Operation, Value, after
 
 
 def entry_of(operation: Operation, number: int) -> bytes:
-    """Return the entry that carries a write or a swap; `number` tells it from all others."""
+    """Encode a write or a swap as a log entry. `number` makes it unique."""
     fields = [number, operation.kind, operation.key, operation.value, operation.expected]
     return json.dumps(fields).encode()
 
 
 class Registers:
-    """Implements `seams.StateMachine`; tells a watcher of each entry and of each restore."""
+    """Implements `seams.StateMachine`. Calls `on_change` after each entry and each restore."""
 
     def __init__(self, on_change: Callable[[int, bytes | None, int], None]) -> None:
         self.index = 0
         self.met: dict[int, Value] = {}
-        """Index -> what that entry found in its register; of entries applied one by one."""
+        """Index -> the register's value before that entry. Excludes entries from snapshots."""
         self._on_change = on_change
         self._values: dict[str, Value] = {}
 

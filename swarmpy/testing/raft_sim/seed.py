@@ -1,4 +1,4 @@
-"""Runs one seed: start, trouble, quiet, judgement."""
+"""Runs one seed of the Raft simulation: start, inject faults, heal, and check the result."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HANDOVER_S = 2.0
 
 
 def run_raft_seed(seed: int, *, trouble_s: float = TROUBLE_S) -> Outcome:
-    """Return what became of a seed; what goes wrong in it is told, not raised."""
+    """Run a seed. Failures are reported in the outcome instead of being raised."""
     began_s = time.perf_counter()
     quorums: list[Quorum] = []
 
@@ -80,10 +80,10 @@ async def _live(quorum: Quorum, trouble_s: float) -> None:
 
 
 async def _judge(quorum: Quorum, clients: Clients, operators: Operators) -> None:
-    """Heal everything; then all must work, and nothing may be missing."""
+    """Clear all faults, then check that the cluster works and has lost nothing."""
     await quorum.heal()
     if not await _works(quorum, clients, operators):
-        quorum.story.blame("no quorum settled and served after all trouble had passed")
+        quorum.story.blame("the cluster did not recover after all faults were cleared")
         return
     await _survives_full_leader(quorum, clients)
     quorum.judge.compare_logs(quorum.nodes)
@@ -118,7 +118,7 @@ async def _survives_full_leader(quorum: Quorum, clients: Clients) -> None:
 
 
 async def _works(quorum: Quorum, clients: Clients, operators: Operators) -> bool:
-    """Say whether lost members can be replaced, every register used, and all agree after."""
+    """Return whether lost members can be removed, all registers work, and members converge."""
     for _ in range(TRIES):
         leader = await quorum.settled()
         if leader is None:
