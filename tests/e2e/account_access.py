@@ -1,4 +1,4 @@
-"""An administrator's account on a loopback swarm, and its two ways in: gRPC and Kubernetes."""
+"""Creates an admin account on a loopback swarm and connects through gRPC or the Kubernetes API."""
 
 import http.client
 import ssl

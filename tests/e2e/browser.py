@@ -1,4 +1,4 @@
-"""A browser without a window, told what to do by its DevTools protocol.
+"""Drives a headless Chromium through the DevTools protocol.
 
 Source: https://chromedevtools.github.io/devtools-protocol/
 """
@@ -30,7 +30,7 @@ class Page:
         self._ids = itertools.count(1)
 
     def evaluate(self, expression: str) -> Any:
-        """Return what JavaScript says on the page."""
+        """Evaluate a JavaScript expression on the page and return its value."""
         number = next(self._ids)
         asked = {"expression": expression, "userGesture": True}
         request = {"id": number, "method": "Runtime.evaluate", "params": asked}
@@ -40,27 +40,27 @@ class Page:
         return answer["result"]["result"].get("value")
 
     def says(self, text: str) -> bool:
-        """Say whether somebody who looks at it can read this."""
+        """Return whether the page's visible text contains `text`."""
         return text in str(self.evaluate("document.body.innerText"))
 
     def click(self, text: str) -> None:
-        """Click the button of this text."""
+        """Click the button or link with this text."""
         buttons = "[...document.querySelectorAll('button, a')]"
         self.evaluate(f"{buttons}.find((one) => one.textContent === {json.dumps(text)}).click()")
 
 
 @contextlib.contextmanager
 def opened(address: str, directory: Path) -> Iterator[Page]:
-    """Give a page once it is there; the browser keeps its things in a directory."""
+    """Open a URL and yield the page. The browser stores its profile in `directory`."""
     if not PROGRAM:
-        pytest.skip("no browser here: apt-get install chromium")
+        pytest.skip("chromium is not installed: apt-get install chromium")
     quiet = ["--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={directory}"]
     browser = subprocess.Popen(
         [PROGRAM, *quiet, "--remote-debugging-port=0", address], stderr=subprocess.DEVNULL
     )
     try:
         port_file = directory / "DevToolsActivePort"
-        until(port_file.exists, START_S, "the browser runs")
+        until(port_file.exists, START_S, "the browser has started")
         port = port_file.read_text().splitlines()[0]
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/json", timeout=10) as answer:
             [page] = [one for one in json.load(answer) if one["type"] == "page"]

@@ -1,11 +1,11 @@
-"""Managers in processes that are killed and frozen while clients write; then everything is counted.
+"""Crash test: kills and freezes manager processes during writes, then checks what was stored.
 
-clients ── key ──> a manager that may lead ── applied ──> acknowledgement log
-   └── no answer, or no: the same key again, at another one, as another row
-faults ── kill -9 one, a minority, all; SIGSTOP the leader or a follower ──> managers
+clients ── key ──> presumed leader ── applied ──> acknowledgement log
+   └── timeout or error: retry the key on another manager, with a new object id
+faults ── kill -9 one, a minority or all; SIGSTOP the leader or a follower ──> managers
 
-A key is a transaction's id and each try asks for a row of its own, so a key that was applied
-twice shows as two rows.
+A key is a transaction id. Each attempt creates a different object, so a key that was applied twice
+appears as two objects.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ CLIENTS = 8
 PAUSE_S = 0.015
 ANSWER_S = 1.0
 RECOVERY_S = 30.0
-"""How long writes may take to go on once every manager runs."""
+"""Time allowed for writes to resume once all managers are running."""
 STEADY_ACKS = 20
 
 
 class Managers:
-    """The processes, by name."""
+    """The manager processes, by name."""
 
     def __init__(self, directory: Path, count: int) -> None:
         self.names = list("abcdefg"[:count])
@@ -43,7 +43,7 @@ class Managers:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Have all of them run at the start of a block, and none after it."""
+        """Run all managers for the duration of the block."""
         found(self._directory, self.names)
         try:
             await self.start(self.names)
@@ -58,7 +58,7 @@ class Managers:
             self._running[name] = await Child.start(MODULE, config, log)
 
     async def kill(self, names: list[str]) -> None:
-        """kill -9, all of them before the first is waited for."""
+        """Send SIGKILL to all named managers before waiting for any of them."""
         for name in names:
             self._running[name].signal(signal.SIGKILL)
         for name in names:
@@ -72,14 +72,14 @@ class Managers:
             self._running[name].signal(signal.SIGCONT)
 
     async def ask(self, name: str, order: str, timeout_s: float = 10.0, **values: str) -> Answer:
-        """Raises Gone when it does not run, TimeoutError when it does not answer."""
+        """Send a request. Raises if the manager is not running or does not respond in time."""
         child = self._running.get(name)
         if child is None:
             raise Gone
         return await child.ask(order, timeout_s, **values)
 
     async def agree(self) -> None:
-        """Return once one leads and all have applied the same."""
+        """Wait until there is one leader and all managers have applied the same index."""
         async with asyncio.timeout(RECOVERY_S):
             while True:
                 places = [await self.ask(name, "where", RECOVERY_S) for name in self.names]
@@ -90,19 +90,19 @@ class Managers:
 
 
 class Clients:
-    """They write keys, each again and again until it is acknowledged."""
+    """Clients that write keys and retry each one until it is acknowledged."""
 
     def __init__(self, managers: Managers, acknowledged: Path) -> None:
         self.acks = 0
         self.leader = managers.names[0]
-        """Who is believed to lead."""
+        """The presumed leader."""
         self._managers = managers
         self._acknowledged = acknowledged
         self._ending = False
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Write for the length of a block; every key that was begun is finished."""
+        """Write for the duration of the block, and finish the pending keys on exit."""
         with self._acknowledged.open("a", buffering=1) as log:
             async with asyncio.TaskGroup() as tasks:
                 for client in range(CLIENTS):
@@ -144,17 +144,17 @@ class Clients:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What was left after a campaign."""
+    """The result of a campaign."""
 
     managers: int
     faults: int
     acknowledged: int
     lost: int
-    """Acknowledged keys that are missing on some manager."""
+    """Number of acknowledged keys that are missing on some manager."""
     duplicated: int
-    """Keys that are there twice on some manager."""
+    """Number of keys that are stored twice on some manager."""
     states_equal: bool
-    """Byte for byte."""
+    """Whether all managers have byte-identical state."""
 
     @property
     def holds(self) -> bool:
@@ -169,10 +169,10 @@ class Campaign:
         self._clients = Clients(self._managers, self._acknowledged)
 
     async def run(self, faults: int) -> Verdict:
-        """Let `faults` things happen, and judge what is left.
+        """Inject `faults` faults and check the final state.
 
         Raises:
-            TimeoutError: writes do not go on, though all managers run.
+            TimeoutError: writes did not resume although all managers are running.
         """
         async with self._managers.running():
             async with AsyncExitStack() as writing:
@@ -185,7 +185,7 @@ class Campaign:
             return await self._judge(faults)
 
     async def _meanwhile(self) -> None:
-        """Mostly wait until writes go on; the next fault may come before, too."""
+        """Pause between faults. Usually, but not always, wait for writes to resume first."""
         if self._rng.random() < 0.7:
             await self._writes_go_on()
         await asyncio.sleep(self._rng.uniform(0, 0.5))

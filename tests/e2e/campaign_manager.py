@@ -1,4 +1,4 @@
-"""A manager of the kill campaign: the real store on real Raft, in a process of its own."""
+"""A manager process for the kill campaign: the real store on real Raft."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ class CampaignManager:
                 keys = [config.spec.name for config in self._store.view.configs]
                 return {"state": state, "keys": keys}
             case _:
-                raise AssertionError(f"no order: {order}")
+                raise AssertionError(f"unknown command: {order}")
 
     async def _write(self, key: str, row: str) -> Answer:
-        """Add a row for a key. The key is the transaction: twice proposed, it applies once."""
+        """Create an object for a key. The key is the transaction id, so retries apply once."""
         added = Config(id=row, spec=ConfigSpec(name=key))
         transaction = Transaction(id=key, changes=Changes(config=[added]))
         try:

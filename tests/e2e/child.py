@@ -1,6 +1,6 @@
-"""A Python process that answers questions: JSON objects, a line each, on its stdin and stdout.
+"""A child Python process that serves requests as JSON lines over stdin and stdout.
 
-parent: Child.start(module, config) ── {"order": "write", "id": 7, ...} ──> child: answer_parent
+parent: Child.start(module, config) ── {"order": "write", "id": 7, ...} ──> child: serve_parent
                                     <── {"id": 7, ...} ───────────────────
 """
 
@@ -17,18 +17,19 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
 
-ROOT = Path(__file__).parents[2]
+from tests.e2e.paths import REPO_ROOT
+
 LINE_MAX_BYTES = 64 << 20
 
 Answer = dict[str, Any]
 
 
 class Gone(Exception):
-    """The process ended before it answered."""
+    """The process exited before it responded."""
 
 
 class Child:
-    """The parent's end. `kill` it in any case; it also ends by itself when its parent does."""
+    """The parent's handle. Always call `kill`; the child also exits if its parent does."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self.pid = process.pid
@@ -39,11 +40,11 @@ class Child:
 
     @classmethod
     async def start(cls, module: str, config: object, log: Path) -> Self:
-        """Run a module with `config` (JSON) as its argument; its stderr goes to a file."""
+        """Run a module with `config` as a JSON argument, appending its stderr to `log`."""
         with log.open("ab") as stderr:
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-m", module, json.dumps(config)),
-                cwd=ROOT,
+                cwd=REPO_ROOT,
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=stderr,
@@ -52,11 +53,11 @@ class Child:
         return cls(process)
 
     async def ask(self, order: str, timeout_s: float = 10.0, **values: object) -> Answer:
-        """Return its answer.
+        """Send a request and return the response.
 
         Raises:
-            Gone: it has ended.
-            TimeoutError: it does not answer; it may do yet what it was asked to.
+            ChildExited: the process has exited.
+            TimeoutError: there was no response in time. The request may still take effect.
         """
         assert self._process.stdin is not None
         if self._reading.done() or self._process.stdin.is_closing():
@@ -73,13 +74,13 @@ class Child:
             self._asked.pop(number, None)
 
     def signal(self, number: int) -> None:
-        """Send a signal, unless it has ended."""
+        """Send a signal unless the process has exited."""
         if self._process.returncode is None:
-            with suppress(ProcessLookupError):  # gone, and asyncio has not said so yet
+            with suppress(ProcessLookupError):  # it exited, but asyncio has not noticed yet
                 os.kill(self.pid, number)
 
     async def kill(self) -> None:
-        """End it as `kill -9` does, and return when it is gone."""
+        """Send SIGKILL and wait for the process to exit."""
         self.signal(signal.SIGKILL)
         await self._process.wait()
         await self._reading
@@ -98,7 +99,7 @@ class Child:
 
 
 async def answer_parent(answer: Callable[[str, Answer], Awaitable[Answer]]) -> None:
-    """Answer whatever the parent asks, several questions at once; return when it is gone."""
+    """Serve the parent's requests concurrently until stdin is closed."""
     lines = asyncio.StreamReader(limit=LINE_MAX_BYTES)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(lines), sys.stdin

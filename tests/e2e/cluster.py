@@ -1,4 +1,4 @@
-"""A swarm on test hosts, driven by the command line as people drive it."""
+"""A swarm on test hosts, controlled through the CLI."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from typing import Any
 
 from tests.e2e.command_line import Done, swarmpy
 from tests.e2e.hosts import Host, run, run_detached
+from tests.e2e.paths import REPO_ROOT
 
-EXAMPLES = Path(__file__).parents[2] / "compose-examples"
+EXAMPLES = REPO_ROOT / "compose-examples"
 
 
 @dataclass
 class Cluster:
-    """Hosts in one swarm; the first one founded it."""
+    """The hosts of one swarm. The first member initialized it."""
 
     hosts: list[Host]
     members: list[Host] = field(default_factory=list)
@@ -65,7 +66,7 @@ class Cluster:
         text = path.read_text(errors="replace").splitlines() if path.exists() else []
         return f"--- {path}\n" + "\n".join(text[-lines:])
 
-    # Ways to make it
+    # Setup
 
     def init(self, host: Host, *further: str) -> None:
         self.swarmpy(host, "init", *self._flags(host), *further)
@@ -89,10 +90,10 @@ class Cluster:
         argv = ("stack", "deploy", "-c", str(EXAMPLES / file), name)
         self.swarmpy(host, *argv, environment=environment)
 
-    # Ways to break it
+    # Fault injection
 
     def node_pids(self, host: Host) -> list[int]:
-        """Return the supervisor and the daemon of a host."""
+        """Return the pids of a host's supervisor and daemon."""
         found = run("pgrep", "-f", f"swarmpy.daemon.* {self.state_dir(host)}$", check=False)
         return [int(pid) for pid in found.split()]
 
@@ -101,14 +102,14 @@ class Cluster:
             os.kill(pid, 9)
 
     def start_node(self, host: Host) -> None:
-        """Start the daemon again, as a boot of the host would."""
+        """Start the daemon again, as the host would at boot."""
         supervise = (sys.executable, "-m", "swarmpy.daemon.supervise", str(self.state_dir(host)))
         run_detached(host.inside(*supervise), self.state_dir(host) / "daemon.log")
 
-    # Ways to look at it
+    # Inspection
 
     def node_states(self, host: Host) -> dict[str, str]:
-        """Return address -> state of every node, as `host` sees them; {} when it cannot say."""
+        """Return address -> state for every node as seen from `host`, or {} on failure."""
         done = self.swarmpy(host, "node", "ls", "--format", "json", check=False)
         if done.returncode:
             return {}
@@ -121,7 +122,7 @@ class Cluster:
         return len(states) == len(self.members) and set(states.values()) == {"ready"}
 
     def running_on(self, host: Host, service: str) -> list[str]:
-        """Return the address of the node of each task that runs and is wanted to."""
+        """Return the node address of each task whose actual and desired state is running."""
         address_of = {
             node["id"]: node["status"]["address"] for node in self.json(host, "node", "ls")
         }
@@ -132,7 +133,7 @@ class Cluster:
         ]
 
     def get(self, host: Host, port: int, timeout_s: int = 5) -> str:
-        """Fetch a page from a published port of this very host; "" when it does not come."""
+        """Fetch a page from a published port of this host. Return "" on failure."""
         return host.exec(
             "curl", "-sf", "--max-time", str(timeout_s), f"http://{host.address}:{port}/",
             check=False,
@@ -145,12 +146,12 @@ class Cluster:
 
 
 def until(condition: Callable[[], Any], timeout_s: float, what: str) -> float:
-    """Return the seconds until `condition` was true. Raises AssertionError when it never is."""
+    """Poll until `condition` is true and return the elapsed seconds. Fails on timeout."""
     began = time.monotonic()
     for _ in _ticks():
         if condition():
             return time.monotonic() - began
-        assert time.monotonic() - began < timeout_s, f"after {timeout_s:.0f} s: {what}"
+        assert time.monotonic() - began < timeout_s, f"timed out after {timeout_s:.0f} s: {what}"
     raise AssertionError
 
 

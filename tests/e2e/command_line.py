@@ -1,10 +1,10 @@
-"""Runs `swarmpy` commands from a process that has loaded the program already.
+"""Runs `swarmpy` commands quickly by forking a process that has already imported the CLI.
 
-    test ── words, environment, stdin, stdout, stderr ──> loaded process ──fork──> the command
-         <───────────── its pid, and how it ended ──────────────┘
+    test ── args, environment, stdin, stdout, stderr ──> fork server ──fork──> command
+         <───────────── pid and exit code ─────────────────┘
 
-A command spends most of its time on loading modules, and tests run a thousand of them. Each is a
-process of its own that begins at `main`; what is about starting itself runs the installed program.
+Imports dominate a command's run time, and the tests run about a thousand commands. Each still gets
+its own process, starting at `main`. Tests of startup itself run the installed executable.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 SWARMPY = str(Path(sys.executable).parent / "swarmpy")
-"""The installed program."""
+"""Path of the installed executable."""
 
 Done = subprocess.CompletedProcess[str]
 
@@ -35,7 +35,7 @@ MESSAGE_BYTES = 128 * 1024
 END_S = 10
 
 _loaded: dict[tuple[str, ...], tuple[subprocess.Popen[bytes], socket.socket]] = {}
-"""By the command that enters where they run."""
+"""Fork servers, keyed by the command prefix that enters their host."""
 
 
 def swarmpy(
@@ -46,10 +46,10 @@ def swarmpy(
     timeout_s: float = 60,
     inside: Sequence[str] = (),
 ) -> Done:
-    """Run a command to its end, whatever comes of it. `inside` is a command that enters a host.
+    """Run a command without checking its exit code. `inside` is a prefix that enters a host.
 
     Raises:
-        TimeoutExpired: it took longer, and was killed.
+        TimeoutExpired: the command timed out and was killed.
     """
     message = json.dumps([list(words), dict(environment), str(Path.cwd())]).encode()
     with contextlib.ExitStack() as stack:
@@ -78,7 +78,7 @@ def _loaded_process(inside: tuple[str, ...]) -> socket.socket:
     if known and known[0].poll() is None:
         return known[1]
     if known:
-        known[1].close()  # its host is gone, and another has its name
+        known[1].close()  # its host was removed, and a new host has the same name
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         number = theirs.fileno()
@@ -90,14 +90,14 @@ def _loaded_process(inside: tuple[str, ...]) -> socket.socket:
 
 @atexit.register
 def _end_loaded_processes() -> None:
-    """They end when nobody can ask any more."""
+    """Close the request sockets, which makes the fork servers exit."""
     for process, requests in _loaded.values():
         requests.close()
         process.wait(END_S)
 
 
 def _serve(requests: socket.socket) -> None:
-    """Fork for each request until the tests end. Returns only in a fork that is to be a command."""
+    """Fork for each request until the socket closes. Returns only in a command's process."""
     package = importlib.import_module("swarmpy.cli")
     for module in pkgutil.walk_packages(package.__path__, "swarmpy.cli."):
         importlib.import_module(module.name)
@@ -119,7 +119,7 @@ def _serve(requests: socket.socket) -> None:
 
 
 def _is_command(fds: list[int]) -> bool:
-    """Fork once more: into the command, and into who waits for it and tells how it ended."""
+    """Fork again. The child returns True; the parent waits and reports the exit code."""
     *streams, answers = fds
     pid = os.fork()
     if pid == 0:
@@ -135,9 +135,10 @@ def _is_command(fds: list[int]) -> bool:
 
 
 def _prepare(words: list[str], environment: dict[str, str], directory: str) -> None:
-    """Make a fork what a program is when it starts."""
+    """Give the forked process the state of a freshly started program."""
     sys.argv = ["swarmpy", *words]
-    if environment.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):  # read only by a real start
+    # only read when the interpreter starts
+    if environment.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):
         os.execve(SWARMPY, sys.argv, environment)
     sys.modules["__main__"].__package__ = None
     os.environ.clear()

@@ -1,4 +1,4 @@
-"""Hosts and their images, made once for all tests here."""
+"""Shared fixtures for end-to-end tests: images, test hosts and loopback swarms."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ import pytest
 from tests.e2e import hosts as test_hosts
 from tests.e2e.hosts import Host
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
+from tests.e2e.paths import REPO_ROOT
 
-SCRIPTS = Path(__file__).parents[2] / "scripts"
+SCRIPTS = REPO_ROOT / "scripts"
 
 
 @pytest.fixture(scope="session")
 def image_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The examples' images, as `docker save` writes them."""
+    """The example images in `docker save` format."""
     engine = os.environ.get("SWARMPY_TEST_DOCKER_HOST")
     if not engine:
         pytest.skip("no Docker Engine for tests: run scripts/test as root")
@@ -34,7 +35,7 @@ def image_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def make_hosts(image_file: Path) -> Iterator[Callable[[int], list[Host]]]:
-    """Hosts with a Docker Engine each, as many as asked for."""
+    """A factory for test hosts that each have their own Docker Engine."""
     if os.geteuid() != 0 or not shutil.which("ip"):
         pytest.skip("test hosts need root and iproute2: run scripts/test as root")
     try:
@@ -50,6 +51,6 @@ def hosts(make_hosts: Callable[[int], list[Host]]) -> list[Host]:
 
 @pytest.fixture
 def swarm() -> Iterator[LoopbackSwarm]:
-    """No node yet; the test makes them, on loopback addresses, without an engine."""
+    """An empty swarm on loopback addresses, without an engine. The test adds the nodes."""
     with loopback_swarm() as one:
         yield one

@@ -1,11 +1,12 @@
-"""Test hosts on one machine: network namespaces on a bridge, each with a Docker Engine of its own.
+"""Test hosts on one machine: network namespaces on a bridge, each with its own Docker Engine.
 
-Every host hN is the namespace PREFIX-hN with eth0 = NET.(10+N)/24; the bridge is in PREFIX-fab.
-Facts that shaped it:
-- `nsenter --net`, not `ip netns exec`: the latter mounts a new /sys, which hides cgroup v1.
-- One lasting mount namespace per host: `docker exec` into a container that outlived its dockerd
-  (--live-restore) fails when dockerd comes back in another mount namespace.
-- After kill -9 the pid files must go: dockerd takes a zombie containerd for a living one.
+Host hN is the namespace PREFIX-hN with eth0 = NET.(10+N)/24. The bridge is in PREFIX-fab.
+
+Design constraints:
+- Hosts are entered with `nsenter --net`. `ip netns exec` mounts a new /sys, which hides cgroup v1.
+- Each host has a persistent mount namespace. `docker exec` into a container that outlived its
+  dockerd (--live-restore) fails if dockerd restarts in a different mount namespace.
+- Pid files must be removed after kill -9, or dockerd mistakes a zombie containerd for a live one.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ IMAGES = ROOT / "images.tar"
 
 
 def run(*argv: str, check: bool = True, timeout_s: float = 60) -> str:
-    """Run a command and return what it printed; a failure shows its stderr."""
+    """Run a command and return its stdout. On failure, the error includes its stderr."""
     done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s, check=False)
     if check and done.returncode:
         raise RuntimeError(f"{' '.join(argv)}: exit {done.returncode}: {done.stderr.strip()}")
@@ -36,7 +37,7 @@ def run(*argv: str, check: bool = True, timeout_s: float = 60) -> str:
 
 
 def run_detached(argv: Sequence[str], log: Path, **environment: str) -> None:
-    """Start a program that outlives us; its output is added to `log`."""
+    """Start a program that outlives this process, appending its output to `log`."""
     with log.open("ab") as out:
         subprocess.run(
             ["setsid", "--fork", *argv],
@@ -50,7 +51,7 @@ def run_detached(argv: Sequence[str], log: Path, **environment: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """One test host; `number` counts from 1."""
+    """One test host. `number` starts at 1."""
 
     number: int
 
@@ -95,10 +96,10 @@ class Host:
     def docker(self, *argv: str, check: bool = True) -> str:
         return run("docker", "-H", self.docker_host, *argv, check=check)
 
-    # Ways to make it
+    # Setup
 
     def wire(self) -> None:
-        """Make the namespace and plug it into the bridge."""
+        """Create the namespace and connect it to the bridge."""
         run("ip", "netns", "add", self.namespace)
         run("ip", "link", "add", self.cable, "netns", FABRIC, "type", "veth",
             "peer", "name", "eth0", "netns", self.namespace)  # fmt: skip
@@ -114,7 +115,7 @@ class Host:
             f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker")  # fmt: skip
 
     def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
-        """Start this host's dockerd and wait until it answers."""
+        """Start this host's dockerd and wait until it responds."""
         for stale in self._pid_files:
             stale.unlink(missing_ok=True)
         (self.root / "daemon.json").write_text("{}")
@@ -143,29 +144,29 @@ class Host:
                 raise TimeoutError(f"dockerd of {self.name} is not up: {self.root}/dockerd.log")
             time.sleep(0.1)
 
-    # Ways to break it
+    # Fault injection
 
     @property
     def _pid_files(self) -> list[Path]:
         return [self.root / "docker.pid", self.root / "exec/containerd/containerd.pid"]
 
     def kill_engine(self) -> None:
-        """Kill this host's dockerd and what it runs containers by; they run on."""
+        """Kill this host's dockerd and containerd. The containers keep running."""
         for file in self._pid_files:
             os.kill(int(file.read_text()), signal.SIGKILL)
 
     def stop_engine(self, timeout_s: float = 120) -> None:
-        """Shut this host's dockerd down as systemd does; it removes its pid file last."""
+        """Stop this host's dockerd as systemd does, and wait for its pid file to disappear."""
         pid_file = self._pid_files[0]
         os.kill(int(pid_file.read_text()), signal.SIGTERM)
         deadline = time.monotonic() + timeout_s
         while pid_file.exists():
             if time.monotonic() > deadline:
-                raise TimeoutError(f"dockerd of {self.name} does not stop")
+                raise TimeoutError(f"dockerd of {self.name} did not stop")
             time.sleep(0.1)
 
     def pids(self) -> list[int]:
-        """Return every process of this host: engine, shims, containers, and our own nodes."""
+        """Return the pids of this host's engine, shims, containers and SwarmPy processes."""
         found: set[int] = set()
         for file in self._pid_files:
             with contextlib.suppress(FileNotFoundError, ValueError):
@@ -180,7 +181,7 @@ class Host:
         return sorted(pid for pid in found if pid > 1 and Path(f"/proc/{pid}").exists())
 
     def power_off(self) -> None:
-        """Kill everything that runs in this host at once, its cable first."""
+        """Disconnect the host, then kill all of its processes."""
         self.unplug()
         for pid in self.pids():
             with contextlib.suppress(ProcessLookupError):
@@ -191,7 +192,7 @@ class Host:
         self.start_engine()
 
     def unplug(self) -> None:
-        """Pull the cable at the other end: packets get lost, and this host is not told."""
+        """Detach the host at the bridge. Packets are dropped while its own link stays up."""
         run("ip", "-n", FABRIC, "link", "set", self.cable, "nomaster")
 
     def plug(self) -> None:
@@ -218,7 +219,7 @@ class Host:
 
 
 def up(count: int, images: Sequence[str] = ()) -> list[Host]:
-    """Make hosts h1..hN, their engines running and `images` (tar files) loaded."""
+    """Create hosts h1..hN, start their engines and load `images` (tar files)."""
     down()
     mounts = ROOT / "mnt"
     mounts.mkdir(parents=True)
@@ -240,13 +241,14 @@ def up(count: int, images: Sequence[str] = ()) -> list[Host]:
 
 
 def down() -> None:
-    """Stop and remove every host, and whatever an earlier run left."""
+    """Stop and remove every host, including leftovers from earlier runs."""
     numbers = sorted(int(path.name[1:]) for path in ROOT.glob("h[0-9]*"))
     for number in numbers:
         Host(number).remove()
     run("ip", "netns", "del", FABRIC, check=False)
     for tunnel in Path("/run/netns").glob("swarmpy-*"):
-        if tunnel.stat().st_dev == tunnel.parent.stat().st_dev:  # a file: its host is gone
+        # no longer a mount: its host was removed
+        if tunnel.stat().st_dev == tunnel.parent.stat().st_dev:
             tunnel.unlink()
     mounted = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     for path in sorted((path for path in mounted if path.startswith(f"{ROOT}/")), reverse=True):

@@ -1,4 +1,4 @@
-"""What scripts/hosts does with its arguments."""
+"""Implements the scripts/hosts command."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The kill campaign at length: python -m tests.e2e.kill_campaign --faults 100 --members 3 --seed 1
+"""Runs a long kill campaign: python -m tests.e2e.kill_campaign --faults 100 --members 3 --seed 1
 
-Prints what was found, and the directory with the logs when something is wrong; exit 1 then.
+Prints the result. On failure, keeps the log directory and exits with code 1.
 """
 
 from __future__ import annotations

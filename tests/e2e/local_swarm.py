@@ -1,4 +1,4 @@
-"""A small swarm on this machine whose tasks are containers of the tests' Docker Engine."""
+"""A small swarm on loopback addresses that runs its tasks on the test Docker Engine."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ ENGINE = os.environ.get("SWARMPY_TEST_DOCKER_HOST", "")
 
 
 def require_engine() -> None:
-    """Skip the test that asks where there is no engine for tests."""
+    """Skip the calling test if there is no test engine."""
     if not ENGINE:
         pytest.skip("no Docker Engine for tests: run scripts/test as root")
 
 
 def swarmpy(*argv: str, environment: Mapping[str, str] | None = None) -> Done:
-    """Run the CLI where there need be no swarm, whatever comes of it."""
+    """Run the CLI without a default SWARMPY_HOST and without checking the exit code."""
     inherited = {key: value for key, value in os.environ.items() if key != "SWARMPY_HOST"}
     return command_line.swarmpy(
         argv, {**inherited, "DOCKER_HOST": ENGINE, "NO_COLOR": "1", **(environment or {})}
@@ -46,7 +46,7 @@ def docker(*argv: str) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class LocalNode:
-    """One node of a swarm, from outside."""
+    """A handle for inspecting one node from the outside."""
 
     name: str
     address: str
@@ -57,19 +57,19 @@ class LocalNode:
         return read_stored_identity(self.state_dir).node_id
 
     def containers(self, *, ended: bool = False) -> list[str]:
-        """Return the ids of its containers that run, or of those that have ended too."""
+        """Return the ids of its running containers, plus exited ones if `ended` is set."""
         only = ["--filter", f"label=swarmpy.node={self.node_id}"]
         return docker("ps", "-q", *(["-a"] if ended else []), *only)
 
     def get(self, port: int, path: str = "/", host: str = "") -> str:
-        """Fetch a page from a port of this very node; "" when it does not come."""
+        """Fetch a page from a port of this node. Return "" on failure."""
         named = ["-H", f"Host: {host}"] if host else []
         argv = ["curl", "-sf", "--max-time", "5", *named, f"http://{self.address}:{port}{path}"]
         return subprocess.run(argv, capture_output=True, text=True, check=False).stdout
 
 
 class LocalSwarm(LoopbackSwarm):
-    """Nodes n1, n2 ...; the first one founded it, and commands speak with it."""
+    """Nodes n1, n2, ... The first initializes the swarm and receives all commands."""
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, runtime="docker")
@@ -91,18 +91,18 @@ class LocalSwarm(LoopbackSwarm):
     def run(
         self, *words: str, stdin: str = "", environment: Mapping[str, str] | None = None
     ) -> Done:
-        """Run the CLI, whatever comes of it."""
+        """Run the CLI without checking the exit code."""
         return self.swarmpy(1, *words, code=None, stdin=stdin, environment=environment)
 
     def must(self, *words: str, stdin: str = "") -> str:
-        """Run the CLI and return what it printed; it must end well."""
+        """Run the CLI, assert that it succeeds, and return its stdout."""
         return self.swarmpy(1, *words, stdin=stdin).stdout
 
     def rows(self, *words: str) -> Any:
         return self.json(1, *words)
 
     def tasks(self, service: str) -> list[Any]:
-        """Return the tasks of a service that run and are wanted to."""
+        """Return the service's tasks whose actual and desired state is running."""
         return [
             task
             for task in self.rows("service", "ps", service)
@@ -110,7 +110,7 @@ class LocalSwarm(LoopbackSwarm):
         ]
 
     def objects(self) -> dict[str, set[str]]:
-        """Return the names of all that people can make, by kind; nodes and tokens by their ids."""
+        """Return the names of user-created objects by kind (ids for nodes and tokens)."""
         with SyncClient.connect(self.host(1)) as client:
             return {
                 "stacks": {row.stack.name for row in client.stacks()},
@@ -124,12 +124,12 @@ class LocalSwarm(LoopbackSwarm):
 
     def _note(self, number: int) -> None:
         self.nodes.append(LocalNode(f"n{number}", self.address(number), self.dir(number)))
-        until(lambda: self.run("node", "ls").returncode == 0, START_S, f"n{number} is let in")
+        until(lambda: self.run("node", "ls").returncode == 0, START_S, f"n{number} has joined")
 
 
 @contextlib.contextmanager
 def local_swarm(*, workers: int) -> Iterator[LocalSwarm]:
-    """Give a swarm of one manager and `workers`, ready; nothing of it stays."""
+    """Yield a ready swarm with one manager and `workers` workers, and remove it on exit."""
     require_engine()
     with state_directory() as root:
         swarm = LocalSwarm(root)

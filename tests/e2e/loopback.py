@@ -1,4 +1,4 @@
-"""A swarm of real node processes on loopback addresses, driven by the command line."""
+"""A swarm of real node processes on loopback addresses, controlled through the CLI."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY, Done, swarmpy
 
 START_S = 90.0
-"""For a daemon that starts, and a command that asks it; on a busy machine either takes a while."""
+"""Timeout for a daemon to start and respond, which can be slow on a loaded machine."""
 
 COMMAND_S = 60.0
-"""For any other one."""
+"""Default timeout for other commands."""
 
 _NETS = itertools.count(1)
-"""The third number of each swarm's addresses: two of one process never meet."""
+"""Third octet of each swarm's addresses, so that swarms in one process never collide."""
 
 STACK = """
 services:
@@ -41,7 +41,7 @@ secrets:
 
 
 class LoopbackSwarm:
-    """Node n listens on 127.x.y.n; all of them end with the swarm."""
+    """Node n listens on 127.x.y.n. All nodes are stopped with the swarm."""
 
     def __init__(self, root: Path, runtime: str = "process") -> None:
         self.root = root
@@ -49,7 +49,7 @@ class LoopbackSwarm:
         self._net = f"127.{100 + os.getpid() % 100}.{next(_NETS)}"
         self._nodes: dict[int, subprocess.Popen[bytes]] = {}
         self.environment: dict[str, str] = {}
-        """For commands and daemons that are started from then on."""
+        """Extra variables for commands and daemons that are started later."""
 
     def dir(self, number: int) -> Path:
         return self.root / f"n{number}"
@@ -58,7 +58,7 @@ class LoopbackSwarm:
         return f"{self._net}.{number}"
 
     def host(self, number: int) -> str:
-        """Return what SWARMPY_HOST is to be for a node to answer."""
+        """Return the SWARMPY_HOST value for a node."""
         return f"unix://{self.dir(number)}/swarmpy.sock"
 
     def flags(self, number: int) -> list[str]:
@@ -79,7 +79,7 @@ class LoopbackSwarm:
         environment: Mapping[str, str] | None = None,
         host: str = "",
     ) -> Done:
-        """Run a command that speaks with a node, and check how it ends; None lets anything pass."""
+        """Run a command against a node and assert its exit code, unless `code` is None."""
         done = swarmpy(
             words,
             self._environment(SWARMPY_HOST=host or self.host(number), **(environment or {})),
@@ -98,7 +98,7 @@ class LoopbackSwarm:
     # --- nodes
 
     def init(self, number: int, *flags: str) -> None:
-        """Found a swarm; the daemon is a child of ours."""
+        """Initialize a swarm, with the daemon as a child of this process."""
         self._run(number, [SWARMPY, "init", "--foreground", *self.flags(number), *flags])
         self.until_answers(number)
 
@@ -109,18 +109,18 @@ class LoopbackSwarm:
         self._run(number, [*words, *self.flags(number), *flags])
 
     def join_in_background(self, number: int, role: str) -> None:
-        """Join as people do: the daemon is no child of ours."""
+        """Join without --foreground, as users do, so that the daemon detaches."""
         token = self.swarmpy(1, "token", "create", "--role", role, "-q").stdout.strip()
         words = ("join", f"{self.address(1)}:2377", "--token", token)
         self.swarmpy(number, *words, *self.flags(number))
 
     def start(self, number: int) -> None:
-        """Start the daemon of a node that is there already."""
+        """Start the daemon of an existing node."""
         self._run(number, [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))])
         until(lambda: self._listens(number), 20, f"node {number} listens\n{self.log_tail(number)}")
 
     def run_to_its_end(self, number: int) -> str:
-        """Start a node that cannot run; return what it says."""
+        """Start a daemon that is expected to fail, and return its stderr."""
         done = subprocess.run(
             [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))],
             capture_output=True,
@@ -134,14 +134,14 @@ class LoopbackSwarm:
         return done.stderr
 
     def kill(self, *numbers: int) -> None:
-        """kill -9, all at once."""
+        """Send SIGKILL to all given nodes at once."""
         for number in numbers:
             self._nodes[number].send_signal(signal.SIGKILL)
         for number in numbers:
             self._nodes.pop(number).wait()
 
     def stop(self, number: int) -> int:
-        """Ask a node to end; return its exit code."""
+        """Stop a node with SIGTERM and return its exit code."""
         self._nodes[number].terminate()
         code = self._nodes[number].wait(20)
         del self._nodes[number]
@@ -154,11 +154,11 @@ class LoopbackSwarm:
         until(
             lambda: self.swarmpy(number, "node", "ls", code=None).returncode == 0,
             START_S,
-            f"node {number} answers\n{self.log_tail(number)}",
+            f"node {number} responds\n{self.log_tail(number)}",
         )
 
     def until_ready(self, number: int, managers: int, nodes: int) -> None:
-        """Wait until so many nodes are ready, and so many of them members of the quorum."""
+        """Wait until `nodes` nodes are ready, of which `managers` are managers."""
 
         def ready() -> bool:
             done = self.swarmpy(number, "node", "ls", "--format", "json", code=None)
@@ -172,7 +172,7 @@ class LoopbackSwarm:
         path = self.root / f"n{number}.log"
         return "\n".join(path.read_text().splitlines()[-lines:]) if path.exists() else ""
 
-    # --- what runs
+    # --- workloads
 
     def deploy(self, number: int, canary: str, replicas: int = 1) -> None:
         """Run a service with the canary in its environment and in a secret."""
@@ -183,22 +183,22 @@ class LoopbackSwarm:
         file.unlink()
 
     def task_pids(self, number: int) -> set[int]:
-        """Return the first processes of the tasks on a node that run."""
+        """Return the pids of the main processes of a node's running tasks."""
         found = self.dir(number).glob("runtime/tasks/*/started.json")
         pids = {json.loads(path.read_bytes())["pid"] for path in found}
         return {pid for pid in pids if Path(f"/proc/{pid}").exists()}
 
     def stop_supervised(self, number: int) -> None:
-        """Stop a daemon that a command has started in the background."""
+        """Stop a daemon that a command started in the background."""
         pid = (self.dir(number) / "daemon.pid").read_text()
         subprocess.run(["kill", pid], check=False)
-        until(lambda: not Path(f"/proc/{pid}").exists(), 20, "the daemon ends")
+        until(lambda: not Path(f"/proc/{pid}").exists(), 20, "the daemon exits")
 
     def end(self) -> None:
         for process in self._nodes.values():
             process.kill()
             process.wait()
-        for path in self.root.glob("n*/daemon.pid"):  # of those that are no children of ours
+        for path in self.root.glob("n*/daemon.pid"):  # detached daemons
             pid = int(path.read_text())
             with contextlib.suppress(OSError):
                 if str(path.parent) in Path(f"/proc/{pid}/cmdline").read_text():
@@ -208,7 +208,7 @@ class LoopbackSwarm:
                 [sys.executable, "-m", "swarmpy.daemon.wipe", str(path.parent)], check=False
             )
 
-    # --- inside
+    # --- internals
 
     def _run(self, number: int, argv: Sequence[str]) -> None:
         with (self.root / f"n{number}.log").open("ab") as log:
@@ -230,7 +230,7 @@ class LoopbackSwarm:
 
 @contextlib.contextmanager
 def state_directory() -> Iterator[Path]:
-    """Give a directory whose name is short, for sockets live in it."""
+    """Yield a temporary directory whose path is short enough for Unix sockets."""
     root = Path(tempfile.mkdtemp(prefix="swm-"))
     try:
         yield root
@@ -240,7 +240,7 @@ def state_directory() -> Iterator[Path]:
 
 @contextlib.contextmanager
 def loopback_swarm() -> Iterator[LoopbackSwarm]:
-    """Give an empty swarm."""
+    """Yield an empty swarm and clean it up on exit."""
     with state_directory() as root:
         swarm = LoopbackSwarm(root)
         try:

@@ -1,4 +1,4 @@
-"""Raft as a manager has it, on real TLS, disk and time; for processes that are there to be hurt."""
+"""A Raft member with real TLS, disk and clock, for processes used in fault injection tests."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from swarmpy.security.node_identity import NodeIdentity
 
 CERTIFICATE_TTL_S = 86400.0
 KEYS = DataKeys({1: bytes(KEY_BYTES)})
-"""The same in every life of a process."""
+"""Fixed keys, so that a restarted process can read its log."""
 
 
 def found(directory: Path, names: Iterable[str]) -> None:
-    """Give every name a directory with a certificate of one new authority."""
+    """Create a new CA, and a directory with a certificate for each name."""
     now = SystemClock().now()
     authority = Authority.create("cluster", now)
     for name in names:
@@ -45,7 +45,7 @@ def found(directory: Path, names: Iterable[str]) -> None:
 
 
 class RaftMember:
-    """A node of Raft in a directory that `found` has made, and the port it is reached by."""
+    """A Raft node and its cluster port, using a directory from `create_identities`."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class RaftMember:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Take part for the length of a block. What fails in Raft ends the block."""
+        """Run the member for the duration of the block. A Raft failure aborts the block."""
         self._port.bind(self._address)
         try:
             await self.node.start(self._members)

@@ -1,4 +1,4 @@
-"""Hosts get new addresses, and their nodes follow with one command each. The tests run in order."""
+"""After a host's address changes, one command updates its node. The tests run in order."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ class Site:
         until(listed, 90, "all nodes are ready at their new addresses")
         assert {row["id"] for row in self.nodes()} == ids
         until(overlay_works, 90, "containers reach each other")
-        until(port_works, 90, "every host's published port leads to every task")
+        until(port_works, 90, "every host's published port reaches every task")
         try:
             until(lambda: self.net_doctor().returncode == 0, 90, "all links work")
         except AssertionError as error:
@@ -140,14 +140,14 @@ def test_a_worker_reports_its_lost_address_and_keeps_its_volume(site: Site) -> N
     until(lambda: site.inside(worker, "shop_db", "cat", "/data/id") == data, 90, "the data is kept")
 
 
-def test_the_only_manager_moves_and_its_worker_finds_it(site: Site) -> None:
+def test_a_worker_reconnects_after_the_only_manager_changes_address(site: Site) -> None:
     manager, ids = site.cluster.hosts[0], {row["id"] for row in site.nodes()}
     site.renumber(manager, 21)
     site.follow(manager)
     site.assert_works(ids)
 
 
-def test_one_manager_of_three_moves(site: Site) -> None:
+def test_one_of_three_managers_changes_address(site: Site) -> None:
     cluster = site.cluster
     first, second, third, _ = cluster.hosts
     for host in (second, third):
@@ -161,7 +161,7 @@ def test_one_manager_of_three_moves(site: Site) -> None:
     site.assert_works(ids)
 
 
-def test_all_hosts_move_at_once(site: Site) -> None:
+def test_all_hosts_change_address_at_once(site: Site) -> None:
     first, *others = site.cluster.hosts
     ids = {row["id"] for row in site.nodes()}
     for host in site.cluster.hosts:

@@ -1,4 +1,4 @@
-"""Services that are busy get more replicas by themselves, and give them back when they are not."""
+"""Services scale up under CPU load and scale down when idle."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ spec:
 SCALED_S = 60
 
 
-def test_busy_services_grow_to_their_most_and_shrink_to_their_least(swarm: LoopbackSwarm) -> None:
+def test_services_scale_up_to_the_maximum_and_down_to_the_minimum(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     busy, program = swarm.root / "busy", swarm.root / "works.py"
     program.write_text(WORKS.format(busy=busy))
@@ -74,11 +74,11 @@ def test_busy_services_grow_to_their_most_and_shrink_to_their_least(swarm: Loopb
 
     deploy()
     most = {"shop_web": 2, "default_db": 3}
-    until(lambda: sizes() == most, SCALED_S, "both have as many as they may")
+    until(lambda: sizes() == most, SCALED_S, "both reach their maximum")
     deploy()
-    assert sizes() == most, "a redeploy leaves them their sizes"
+    assert sizes() == most, "a redeploy keeps the replica counts"
     busy.unlink()
     least = {"shop_web": 1, "default_db": 2}
-    until(lambda: sizes() == least, SCALED_S, "both have as few as they must")
+    until(lambda: sizes() == least, SCALED_S, "both reach their minimum")
     messages = [one["message"] for one in swarm.json(1, "events") if one["reason"] == "Scaled"]
     assert any("of their cpu, the aim is 50%" in one for one in messages)

@@ -1,4 +1,4 @@
-"""Configs and secrets on a real engine: what a container sees, and what nobody else does."""
+"""Configs and secrets on a real engine: they reach their containers and do not leak."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def serve(swarm: LocalSwarm, name: str, *flags: str) -> None:
 
 
 def inside(swarm: LocalSwarm, task: str, line: str) -> str:
-    """Return what a shell line prints in the container of a task."""
+    """Run a shell command in a task's container and return its output."""
     return swarm.must("task", "exec", task, "sh", "-c", line)
 
 
@@ -42,7 +42,7 @@ def container_of(swarm: LocalSwarm, service: str) -> str:
     return str(task["status"]["container_id"])
 
 
-def test_two_configs_make_two_behaviours_of_one_image(swarm: LocalSwarm) -> None:
+def test_one_image_runs_with_two_different_configs(swarm: LocalSwarm) -> None:
     for colour in ("blue", "green"):
         swarm.must("config", "create", colour, "-", stdin=f"be {colour}")
         serve(swarm, colour, "--config", f"{colour}:/etc/colour")
@@ -51,7 +51,9 @@ def test_two_configs_make_two_behaviours_of_one_image(swarm: LocalSwarm) -> None
     assert "be blue" in swarm.must("config", "inspect", "blue", "--format", "json")
 
 
-def test_keys_are_files_and_environment(swarm: LocalSwarm, tmp_path: Path) -> None:
+def test_config_keys_become_files_and_environment_variables(
+    swarm: LocalSwarm, tmp_path: Path
+) -> None:
     (tmp_path / "app.conf").write_text("listen 80")
     swarm.must(
         "config", "create", "app", "--from-file", str(tmp_path), "--from-literal", "level=debug"
@@ -67,7 +69,7 @@ def test_keys_are_files_and_environment(swarm: LocalSwarm, tmp_path: Path) -> No
     assert inside(swarm, "keys.1", "echo $LEVEL $WHO").strip() == "debug keys.1"
 
 
-def test_an_unknown_key_is_refused_with_the_keys_there_are(swarm: LocalSwarm) -> None:
+def test_an_unknown_key_is_rejected_and_the_valid_keys_are_listed(swarm: LocalSwarm) -> None:
     swarm.must("config", "create", "few", "--from-literal", "a=1", "--from-literal", "b=2")
     done = swarm.run(
         "service", "create", "--name", "lost", "--config", "few:/x,key=c", "swarmpy/hello:1"
@@ -94,7 +96,7 @@ def test_a_secret_is_in_the_container_and_nowhere_else(swarm: LocalSwarm) -> Non
     assert str(len(CANARY)) in listed
 
 
-def test_a_file_changes_in_place_and_the_container_runs_on(swarm: LocalSwarm) -> None:
+def test_a_live_config_is_updated_without_restarting_the_container(swarm: LocalSwarm) -> None:
     swarm.must("config", "create", "flags", "--from-literal", "beta=off")
     serve(swarm, "live", "--config", "flags:/etc/flags,live")
     before = container_of(swarm, "live")
@@ -107,7 +109,7 @@ def test_a_file_changes_in_place_and_the_container_runs_on(swarm: LocalSwarm) ->
     assert container_of(swarm, "live") == before
 
 
-def test_a_change_rolls_the_service_and_a_rollback_brings_the_old_content(
+def test_a_config_change_triggers_a_rolling_update_and_rollback_restores_it(
     swarm: LocalSwarm,
 ) -> None:
     swarm.must("config", "create", "page", "-", stdin="one")
@@ -121,4 +123,4 @@ def test_a_change_rolls_the_service_and_a_rollback_brings_the_old_content(
     until(lambda: said() == "two", SOON_S, "another task has the new version")
     assert container_of(swarm, "roll") != before
     swarm.must("service", "rollback", "roll", "--timeout", "30s")
-    until(lambda: said() == "one", SOON_S, "the old version is there again")
+    until(lambda: said() == "one", SOON_S, "the old version is restored")

@@ -1,4 +1,4 @@
-"""A revoked credential is refused by real managers, on every way in."""
+"""Real managers reject a revoked credential on every API."""
 
 import contextlib
 
@@ -18,7 +18,7 @@ from tests.e2e.account_access import (
 pytestmark = pytest.mark.timeout(240)
 
 
-def test_a_revocation_holds_on_the_leader_and_a_follower_and_ends_open_watches(swarm):
+def test_revocation_applies_on_the_leader_and_a_follower_and_closes_open_watches(swarm):
     swarm.init(1)
     swarm.join(2, "manager")
     swarm.until_ready(1, 2, 2)

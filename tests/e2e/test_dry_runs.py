@@ -66,7 +66,7 @@ EXIT_CODES = {"stack deploy": 2, "diff": 1}
 
 
 def dry_run_commands(command, path=()):
-    """Yield the words of every command that has a --dry-run flag."""
+    """Yield the path of every command that has a --dry-run flag."""
     if any("--dry-run" in parameter.opts for parameter in command.params):
         yield path
     if hasattr(command, "list_commands"):
@@ -100,7 +100,7 @@ def swarm(files):
 
 
 def contents(swarm):
-    """Return the registry logins, and table -> id -> the part of each row that users control."""
+    """Return the registry logins, and table -> id -> the user-controlled part of each object."""
     with SyncClient.connect(swarm.host(1)) as client:
         picture = picture_of(client, TABLES)
         logins = [row.registry for row in client.registries()]

@@ -1,4 +1,4 @@
-"""Every example is deployed by the command that it names, and does what its first lines say."""
+"""Deploys every example with its documented command and checks its documented behaviour."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 pytestmark = pytest.mark.engine
 
 PAGES = 100
-"""Asked of each node; each of three replicas gives a fifth of them at least."""
+"""Requests per node. Each of three replicas must serve at least a fifth of them."""
 GONE_S = 30.0
 SHOP = "shop.example"
 
@@ -31,7 +31,7 @@ def swarm() -> Iterator[LocalSwarm]:
 
 @pytest.fixture
 def stack(swarm: LocalSwarm, request: pytest.FixtureRequest) -> Iterator[str]:
-    """A stack's name; the one command that removes a stack leaves nothing of it."""
+    """A stack name from the test name's first word. Checks that `stack rm` removes everything."""
     name = request.node.name.split("_")[1]
     before = swarm.objects()
     yield name
@@ -58,7 +58,7 @@ def deployed(swarm: LocalSwarm, stack: str, file: str, **environment: str) -> No
 
 
 def say(address: str, port: int, line: str) -> str:
-    """Send a line to a published port and return the answer."""
+    """Send a line to a published port and return the response."""
     with socket.create_connection((address, port), timeout=5) as connection:
         connection.sendall(line.encode() + b"\n")
         return connection.makefile().read().strip()
@@ -68,7 +68,7 @@ def test_every_example_has_a_test_that_is_named_after_it() -> None:
     names = [*globals(), *vars(test_quickstart), *vars(test_stateful)]
     stems = sorted((path.stem for path in EXAMPLES.glob("*.yaml")), key=len, reverse=True)
     assert stems
-    for stem in stems:  # the longest first: a test of hello-process is none of hello
+    for stem in stems:  # longest first, so that hello-process tests do not count for hello
         mine = [name for name in names if name.startswith(f"test_{stem.replace('-', '_')}_")]
         assert mine, f"{stem}.yaml has no test"
         names = [name for name in names if name not in mine]
@@ -84,7 +84,7 @@ configs: {{page: {{content: {page}}}}}
 """
 
 
-def test_plans_say_what_would_happen_and_stacks_return_whole(
+def test_plans_preview_changes_and_rollback_restores_the_whole_stack(
     swarm: LocalSwarm, stack: str, tmp_path: Path
 ) -> None:
     first, second = tmp_path / "first.yaml", tmp_path / "second.yaml"
@@ -104,7 +104,7 @@ def test_plans_say_what_would_happen_and_stacks_return_whole(
     assert page.strip() == "one"
 
 
-def test_hello_answers_from_three_replicas_on_every_node(swarm: LocalSwarm, stack: str) -> None:
+def test_hello_is_served_by_three_replicas_on_every_node(swarm: LocalSwarm, stack: str) -> None:
     deployed(swarm, stack, "hello.yaml")
     for node in swarm.nodes:
         pages = Counter(node.get(8080) for _ in range(PAGES))
@@ -131,7 +131,7 @@ def test_counter_keeps_its_data_when_its_task_is_replaced(swarm: LocalSwarm, sta
         swarm.must("node", "update", slow, "--label-rm", "disk")
 
 
-def test_everywhere_runs_limited_on_every_node_and_on_one_that_joins_later(
+def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
     swarm: LocalSwarm, stack: str
 ) -> None:
     deployed(swarm, stack, "everywhere.yaml")
@@ -141,9 +141,9 @@ def test_everywhere_runs_limited_on_every_node_and_on_one_that_joins_later(
     until(
         lambda: [len(there) for there in containers(swarm, ended=False)] == [1] * 4,
         20,
-        "the new node gets one",
+        "the new node runs a task",
     )
-    until(lambda: len(swarm.tasks("everywhere_agent")) == 4, 20, "all four are seen to run")
+    until(lambda: len(swarm.tasks("everywhere_agent")) == 4, 20, "four tasks are running")
     for [container] in containers(swarm, ended=False):
         [limits] = docker("inspect", "-f", "{{json .HostConfig}}", container)
         assert json.loads(limits)["Memory"] == 32 * 1024 * 1024
@@ -157,12 +157,12 @@ def test_everywhere_runs_limited_on_every_node_and_on_one_that_joins_later(
 
 def test_pod_serves_what_its_other_container_writes(swarm: LocalSwarm, stack: str) -> None:
     deployed(swarm, stack, "pod.yaml")
-    until(lambda: "news of" in swarm.nodes[1].get(8085), 10, "the news are served")
+    until(lambda: "news of" in swarm.nodes[1].get(8085), 10, "the page is served")
     [task] = swarm.tasks("pod_web")
     assert {one["name"] for one in task["status"]["containers"]} == {"first", "web", "writer"}
 
 
-def test_job_runs_five_tasks_to_their_end(swarm: LocalSwarm, stack: str) -> None:
+def test_job_runs_five_tasks_to_completion(swarm: LocalSwarm, stack: str) -> None:
     deployed(swarm, stack, "job.yaml")
     tasks = swarm.rows("service", "ps", "job_sums")
     assert [task["status"] for task in tasks if task["status"]["state"] != "complete"] == []
@@ -172,9 +172,7 @@ def test_job_runs_five_tasks_to_their_end(swarm: LocalSwarm, stack: str) -> None
     assert [said.count(f"sum is {number * 1000}\n") for number in range(5)] == [1] * 5
 
 
-def test_cron_runs_by_itself_within_a_minute_and_by_hand_at_once(
-    swarm: LocalSwarm, stack: str
-) -> None:
+def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> None:
     deployed(swarm, stack, "cron.yaml")
     swarm.must("cronjob", "run", "cron_date")
     runs = swarm.rows("cronjob", "runs", "cron_date")
@@ -185,7 +183,7 @@ def test_cron_runs_by_itself_within_a_minute_and_by_hand_at_once(
     def is_done() -> bool:
         runs = swarm.rows("cronjob", "runs", "cron_date")
         jobs = [run.get("job", {}) for run in runs if run["scheduled_at_ms"] != 0]
-        states = [job.get("state") for job in jobs]  # one that was just made has none
+        states = [job.get("state") for job in jobs]  # a new run has no state yet
         return states[:1] == ["complete"]
 
     until(is_done, 75, "a run of the schedule has completed")
@@ -193,7 +191,7 @@ def test_cron_runs_by_itself_within_a_minute_and_by_hand_at_once(
     assert row["cron_job"]["spec"]["schedule"] == "* * * * *"
 
 
-def test_ingress_finds_services_by_path_and_weight(swarm: LocalSwarm, stack: str) -> None:
+def test_ingress_routes_by_path_and_weight(swarm: LocalSwarm, stack: str) -> None:
     deployed(swarm, stack, "ingress.yaml")
     for node in swarm.nodes:
         until(lambda node=node: "api" in node.get(80, "/api", SHOP), 10, f"{node.name} routes")  # type: ignore[misc]
@@ -224,7 +222,7 @@ def test_config_and_secret_are_files_and_a_secret_is_never_shown(
     assert not [text for text in shown if password in text]
 
 
-def test_rolling_update_replaces_what_is_well_and_undoes_what_is_not(
+def test_rolling_update_applies_a_good_version_and_rolls_back_a_bad_one(
     swarm: LocalSwarm, stack: str, tmp_path: Path
 ) -> None:
     file = "rolling-update.yaml"

@@ -1,4 +1,4 @@
-"""Real nodes without an engine, and what they tell each other while no manager says anything."""
+"""Gossip between real nodes, without an engine, including while no manager is running."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SOON_S = 30.0
 
 PORT = 18080
 TOLD_S = 2.0
-"""Within this, every node knows where a task answers, whoever is down."""
+"""Time within which every node must learn of a new endpoint, even with nodes down."""
 
 STACK = """
 services:
@@ -32,10 +32,10 @@ services:
     healthcheck: {{test: "test -f {go}-$$HOSTNAME", interval: 200ms, start_period: 5m}}
     deploy: {{replicas: 2, placement: {{constraints: [node.role == worker]}}}}
 """
-"""Each replica says its name, and is healthy once there is a file of that name."""
+"""Each replica serves its name, and becomes healthy once a file with that name exists."""
 
 
-def test_a_worker_that_lost_all_it_knew_finds_the_managers_by_gossip(
+def test_a_worker_that_lost_its_manager_list_finds_the_managers_by_gossip(
     swarm: LoopbackSwarm,
 ) -> None:
     swarm.init(1)
@@ -43,7 +43,7 @@ def test_a_worker_that_lost_all_it_knew_finds_the_managers_by_gossip(
         swarm.join(number, "worker")
     swarm.until_ready(1, managers=1, nodes=3)
     until(lambda: "gossip_started" in events(swarm, 2), SOON_S, "its gossip runs")
-    until((swarm.dir(2) / "gossip.pb").exists, SOON_S, "it has written down whom it knows")
+    until((swarm.dir(2) / "gossip.pb").exists, SOON_S, "it has saved its peers")
     assert swarm.stop(2) == 0
     (swarm.dir(2) / "managers.pb").unlink()
     before = events(swarm, 2).count("session_opened")
@@ -56,12 +56,12 @@ def test_a_worker_that_lost_all_it_knew_finds_the_managers_by_gossip(
 
 
 def events(swarm: LoopbackSwarm, number: int) -> list[str]:
-    """Return the names of what a node has logged."""
+    """Return the event names in a node's log."""
     lines = (swarm.root / f"n{number}.log").read_text().splitlines()
     return [json.loads(line)["event"] for line in lines if line.startswith("{")]
 
 
-def test_with_every_manager_killed_nodes_tell_each_other_where_a_task_begins_to_answer(
+def test_new_endpoints_propagate_while_all_managers_are_down(
     swarm: LoopbackSwarm,
 ) -> None:
     swarm.init(1)
@@ -80,15 +80,17 @@ def test_with_every_manager_killed_nodes_tell_each_other_where_a_task_begins_to_
         return all(seen(swarm, number, PORT) == set(names) for number in (2, 3, 4))
 
     until(lambda: states() == ["running", "starting"], 20, "one task is not healthy yet")
-    until(lambda: lead_to("shop_web.1"), 20, "every worker leads to the one that is")
+    until(lambda: lead_to("shop_web.1"), 20, "every worker routes to the healthy task")
     swarm.kill(1)
     time.sleep(TOLD_S)
     assert lead_to("shop_web.1")
     Path(f"{go}-shop_web.2").touch()
-    until(lambda: lead_to("shop_web.1", "shop_web.2"), TOLD_S, "every worker leads to both")
+    until(lambda: lead_to("shop_web.1", "shop_web.2"), TOLD_S, "every worker routes to both")
 
 
-def test_a_node_whose_gossip_hangs_is_named_and_stays_up(swarm: LoopbackSwarm) -> None:
+def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
+    swarm: LoopbackSwarm,
+) -> None:
     swarm.init(1)
     for number in (2, 3):
         swarm.join(number, "worker")
@@ -98,10 +100,10 @@ def test_a_node_whose_gossip_hangs_is_named_and_stays_up(swarm: LoopbackSwarm) -
         lines = swarm.swarmpy(1, "node", "ls").stdout.splitlines()
         return [word for line in lines for word in line.split() if word in {"alive", "dead"}]
 
-    until(lambda: column() == ["alive"] * 3, 20, "all know each other")
+    until(lambda: column() == ["alive"] * 3, 20, "all nodes are alive")
     assert "6 of 6 ways" in swarm.swarmpy(1, "net", "doctor").stdout
     with stopped(gossip_of(swarm, 3)):
-        until(lambda: column().count("dead") == 1, 20, "the others call it dead")
+        until(lambda: column().count("dead") == 1, 20, "the others declare it dead")
         said = swarm.swarmpy(1, "net", "doctor", code=1).stdout
         assert "n1 → n3: nothing arrives" in said
         assert "n2 → n3: nothing arrives" in said
@@ -110,7 +112,7 @@ def test_a_node_whose_gossip_hangs_is_named_and_stays_up(swarm: LoopbackSwarm) -
     until(lambda: column() == ["alive"] * 3, 20, "it is back")
 
 
-def test_who_leaves_is_known_to_have_left_at_once_and_who_is_removed_is_forgotten(
+def test_a_leaving_node_is_marked_left_immediately_and_forgotten_after_removal(
     swarm: LoopbackSwarm,
 ) -> None:
     swarm.init(1)
@@ -119,13 +121,13 @@ def test_who_leaves_is_known_to_have_left_at_once_and_who_is_removed_is_forgotte
     swarm.until_ready(1, managers=1, nodes=3)
 
     def gossip() -> dict[str, str]:
-        rows = swarm.json(1, "node", "ls")  # of whom nobody has told yet it says nothing
+        rows = swarm.json(1, "node", "ls")  # "gossip" is null for a node that is not known yet
         return {
             row["description"]["hostname"]: str(row["gossip"] and row["gossip"]["state"])
             for row in rows
         }
 
-    until(lambda: set(gossip().values()) == {"alive"}, 20, "all know each other")
+    until(lambda: set(gossip().values()) == {"alive"}, 20, "all nodes are alive")
     swarm.swarmpy(1, "leave", "--state-dir", str(swarm.dir(3)))
     assert gossip() == {"n1": "alive", "n2": "alive", "n3": "left"}
     until(
@@ -156,7 +158,7 @@ def stopped(pid: int) -> Iterator[None]:
 
 
 def gossip_of(swarm: LoopbackSwarm, number: int) -> int:
-    """Return the process id of a node's gossip."""
+    """Return the pid of a node's gossip process."""
     daemon_pid = swarm.pid(number)
     children = Path(f"/proc/{daemon_pid}/task/{daemon_pid}/children").read_text().split()
     (pid,) = (
@@ -168,7 +170,7 @@ def gossip_of(swarm: LoopbackSwarm, number: int) -> int:
 
 
 def seen(swarm: LoopbackSwarm, number: int, port: int) -> set[str]:
-    """Return the names of the tasks that answer on a published port of a node."""
+    """Return the names of the tasks that respond on a node's published port."""
     url = f"http://{swarm.address(number)}:{port}/"
     pages = [urlopen(url, timeout=1).read().decode() for _ in range(4)]
     return {name for page in pages for name in re.findall(r"shop_web\.\d", page)}

@@ -1,4 +1,4 @@
-"""Tasks come and go while no manager is there to tell of it, and no node leads anybody astray."""
+"""Routing stays correct while tasks start and stop with no manager running."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.e2e.loopback import LoopbackSwarm
 PORT = 18080
 WORKERS = (2, 3, 4)
 TOLD_S = 2.0
-"""Within this, every node knows where a task answers, and where none does any more."""
+"""Time within which every node must learn that an endpoint was added or removed."""
 BETWEEN_S = 3.0
 ASK_EVERY_S = 0.03
 IMPOSTOR = "impostor"
@@ -39,10 +39,10 @@ services:
       {{test: "test -f {go}-$$HOSTNAME", interval: 200ms, retries: 1, start_period: 5m}}
     deploy: {{replicas: 6, placement: {{constraints: [node.role == worker]}}}}
 """
-"""Each replica says its name, is healthy while there is a file of that name, and else ends."""
+"""Each replica serves its name. It is healthy while a file with that name exists, then stops."""
 
 
-def test_with_every_manager_killed_nodes_lead_to_every_task_that_answers_and_to_no_other(
+def test_nodes_route_to_exactly_the_healthy_tasks_while_all_managers_are_down(
     swarm: LoopbackSwarm,
 ) -> None:
     go = deployed(swarm)
@@ -52,7 +52,7 @@ def test_with_every_manager_killed_nodes_lead_to_every_task_that_answers_and_to_
             Path(f"{go}-shop_web.{number}").touch()
             truth.comes(f"shop_web.{number}")
         both = {"shop_web.1", "shop_web.2"}
-        until(lambda: all(names(swarm, one) == both for one in WORKERS), 20, "both answer")
+        until(lambda: all(names(swarm, one) == both for one in WORKERS), 20, "both tasks respond")
         swarm.kill(1)
         with asking(swarm) as answers:
             for number in (3, 4, 5, 6):
@@ -72,16 +72,16 @@ def test_with_every_manager_killed_nodes_lead_to_every_task_that_answers_and_to_
         if name not in both:
             assert {a.node for a in answers if a.said == name and a.end_s < came_s + TOLD_S} == {
                 *WORKERS
-            }, f"{name} is not led to by every node"
+            }, f"not every node routes to {name}"
     assert any(answer.said == "shop_web.6" for answer in answers)
 
 
-# --- what there is
+# --- expected state
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What one request on one node got, and when."""
+    """The result and timing of one request to one node."""
 
     node: int
     begin_s: float
@@ -92,11 +92,11 @@ class Answer:
 
 @dataclass(slots=True)
 class Truth:
-    """When each task began to answer, and when it ended."""
+    """When each task became healthy and when it stopped."""
 
     came: dict[str, float] = field(default_factory=dict)
     went: dict[str, tuple[float, float]] = field(default_factory=dict)
-    """When its end was begun, and when it was gone."""
+    """When stopping began and when the task had exited."""
 
     def comes(self, name: str) -> None:
         self.came[name] = time.monotonic()
@@ -105,7 +105,7 @@ class Truth:
         self.went[name] = (began_s, time.monotonic())
 
     def allows(self, answer: Answer) -> bool:
-        """Whether the task that answered was there lately; errors only follow upon an end."""
+        """Return whether the responder was recently alive. Errors need a recent task exit."""
         lately = answer.begin_s - TOLD_S
         if answer.said in self.came:
             return answer.said not in self.went or self.went[answer.said][1] >= lately
@@ -115,7 +115,7 @@ class Truth:
 
 
 def deployed(swarm: LoopbackSwarm) -> Path:
-    """Start six tasks on three workers, none healthy yet; return what their files begin with."""
+    """Start six not yet healthy tasks on three workers. Return the health file prefix."""
     swarm.init(1)
     for number in WORKERS:
         swarm.join(number, "worker")
@@ -133,14 +133,14 @@ def deployed(swarm: LoopbackSwarm) -> Path:
 
 
 def end(swarm: LoopbackSwarm, go: Path, name: str) -> tuple[str, int]:
-    """Make one task unhealthy, or kill it, by turns; return where it answered, once it is gone."""
+    """Stop a task, alternating between a failed health check and a kill. Return its address."""
     pid = next(pid for number in WORKERS for pid in swarm.task_pids(number) if of(pid, name))
     said = environment(pid)
     if int(name[-1]) % 2:
         Path(f"{go}-{name}").unlink()
     else:
         os.kill(pid, signal.SIGKILL)
-    until(lambda: not of(pid, name), 10, f"{name} ends")
+    until(lambda: not of(pid, name), 10, f"{name} exits")
     return said["SWARMPY_ADDRESS"], int(said["PORT"])
 
 
@@ -150,19 +150,19 @@ def environment(pid: int) -> dict[str, str]:
 
 
 def of(pid: int, name: str) -> bool:
-    """Whether this is the process of a task of this name."""
+    """Return whether the process belongs to the named task."""
     try:
         return environment(pid).get("HOSTNAME") == name
     except OSError:
         return False
 
 
-# --- who asks, and who must not be asked
+# --- clients and the impostor server
 
 
 @contextmanager
 def asking(swarm: LoopbackSwarm) -> Iterator[Sequence[Answer]]:
-    """Ask the published port of every worker over and over for the length of a block."""
+    """Send requests to every worker's published port for the duration of the block."""
     answers: list[Answer] = []
     is_over = threading.Event()
 
@@ -184,13 +184,13 @@ def asking(swarm: LoopbackSwarm) -> Iterator[Sequence[Answer]]:
 
 
 def asked(swarm: LoopbackSwarm, node: int) -> str:
-    """Return who answers on a node's published port, or what goes wrong."""
+    """Return the name of the task that responds on a node's published port, or the error."""
     try:
         page = urlopen(f"http://{swarm.address(node)}:{PORT}/", timeout=1).read().decode()
     except OSError as error:
         return f"{type(error).__name__}: {error}"
     found = re.search(rf"shop_web\.\d|{IMPOSTOR}", page)
-    return found[0] if found else f"nonsense: {json.dumps(page)}"
+    return found[0] if found else f"unexpected page: {json.dumps(page)}"
 
 
 def names(swarm: LoopbackSwarm, node: int) -> set[str]:
@@ -214,7 +214,7 @@ class _Server(socketserver.ThreadingTCPServer):
 
 @contextmanager
 def impostor(address: tuple[str, int]) -> Iterator[None]:
-    """Let somebody else answer where a task did: whoever is still led there gets nonsense."""
+    """Listen on a stopped task's address, to detect requests that are still routed there."""
     with _listening(address) as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.1})
         thread.start()
@@ -226,7 +226,7 @@ def impostor(address: tuple[str, int]) -> Iterator[None]:
 
 
 def _listening(address: tuple[str, int]) -> _Server:
-    """Return a server there. A process that ends loses its environment before its sockets."""
+    """Bind a server, with retries: an exiting process loses its environment before its sockets."""
     servers: list[_Server] = []
 
     def is_free() -> bool:

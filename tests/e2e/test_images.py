@@ -1,4 +1,4 @@
-"""Images from a registry that asks for a login, pinned to what their tag meant."""
+"""Pulling from an authenticated registry, digest pinning, and building and pushing images."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
 
 
 def _forget(image: str) -> None:
-    """Remove an image once no container has it any more."""
+    """Remove an image once no container uses it."""
     of_image = ("ps", "-aq", "--filter", f"ancestor={image}")
     until(lambda: not docker(*of_image), 30, f"the containers of {image} are gone")
     docker("rmi", "-f", image)

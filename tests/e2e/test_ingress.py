@@ -1,4 +1,4 @@
-"""HTTP requests find their services on every node, and none is lost while tasks and nodes go."""
+"""HTTP ingress routes requests on every node and loses none while tasks and nodes change."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ SHOP, NODES = "shop.example", (1, 2, 3)
 WEIGHED = 1000
 REQUESTS = 20_000
 KEPT = 1000
-"""Requests of a client that keeps its connection."""
+"""Number of requests sent by a keep-alive client."""
 CLIENTS = 2
-"""That ask each node at once."""
+"""Number of concurrent clients per node."""
 BALANCER = "127.0.0.99"
 ANYBODYS = credulous()
 STACK = """
@@ -105,7 +105,7 @@ def routed() -> Iterator[LoopbackSwarm]:
 def ask(
     swarm: LoopbackSwarm, node: int, path: str = "/", *, host: str = SHOP, tls: bool = False
 ) -> tuple[int, str]:
-    """Return the status and the page that a node answers with; (0, why) when none comes."""
+    """Return the status and body of a node's response, or (0, error) if there is none."""
     address = swarm.address(node)
     connection = (
         http.client.HTTPSConnection(address, HTTPS, timeout=10, context=ANYBODYS)
@@ -123,7 +123,7 @@ def ask(
 
 @contextlib.contextmanager
 def load(swarm: LoopbackSwarm, *nodes: int) -> Iterator[Counter[str]]:
-    """Ask these nodes all the time; count what comes, and every failure by its words."""
+    """Send requests to these nodes continuously. Count successes, and failures by message."""
     seen: Counter[str] = Counter()
     over = threading.Event()
 
@@ -145,7 +145,7 @@ def load(swarm: LoopbackSwarm, *nodes: int) -> Iterator[Counter[str]]:
 def test_a_node_listens_on_its_own_address_and_nowhere_else(routed: LoopbackSwarm) -> None:
     daemon, tasks = psutil.Process(routed.pid(1)), routed.task_pids(1)
     ours = [one for one in (daemon, *daemon.children(recursive=True)) if one.pid not in tasks]
-    waiting = {psutil.CONN_LISTEN, psutil.CONN_NONE}  # none: of datagrams
+    waiting = {psutil.CONN_LISTEN, psutil.CONN_NONE}  # CONN_NONE is for UDP sockets
     found = {
         (sock.laddr.ip.removeprefix("::ffff:"), sock.laddr.port)
         for one in ours
@@ -156,7 +156,7 @@ def test_a_node_listens_on_its_own_address_and_nowhere_else(routed: LoopbackSwar
     assert {address for address, _ in found} == {routed.address(1)}
 
 
-def test_host_and_path_find_the_service_on_every_node_with_tls_and_without(
+def test_every_node_routes_by_host_and_path_with_and_without_tls(
     routed: LoopbackSwarm,
 ) -> None:
     for node in NODES:
@@ -170,7 +170,7 @@ def test_host_and_path_find_the_service_on_every_node_with_tls_and_without(
 
 
 @pytest.mark.skipif(not is_installed(), reason="needs Debian's package pebble")
-def test_a_host_has_a_certificate_by_acme_soon_after_its_service_is_deployed(
+def test_an_acme_certificate_is_issued_soon_after_deployment(
     routed: LoopbackSwarm, tmp_path: Path
 ) -> None:
     ca_file, stack = tmp_path / "ca.pem", tmp_path / "stack.yaml"
@@ -188,7 +188,7 @@ def test_a_host_has_a_certificate_by_acme_soon_after_its_service_is_deployed(
 
 
 def issuer(swarm: LoopbackSwarm, node: int, host: str) -> str:
-    """Return who signed the certificate that a node shows for a host."""
+    """Return the issuer of the certificate that a node presents for a host."""
     with (
         socket.create_connection((swarm.address(node), HTTPS), timeout=10) as plain,
         ANYBODYS.wrap_socket(plain, server_hostname=host) as connection,
@@ -205,7 +205,7 @@ def test_two_services_share_requests_by_weight(routed: LoopbackSwarm) -> None:
     assert abs(pages.count("next") / WEIGHED - 0.1) <= 0.01
 
 
-def test_a_mirror_is_named_and_its_requests_are_counted(routed: LoopbackSwarm) -> None:
+def test_a_mirror_is_listed_and_its_requests_are_counted(routed: LoopbackSwarm) -> None:
     assert not any(ask(routed, 1)[1].startswith("shadow") for _ in range(100))
     with SyncClient.connect(routed.host(1)) as client:
         served = [one for node in client.ingress().nodes for one in node.report.services]
@@ -217,7 +217,7 @@ def test_a_mirror_is_named_and_its_requests_are_counted(routed: LoopbackSwarm) -
     ("sender", "named", "status"),
     [(BALANCER, "192.0.2.9", 200), (BALANCER, "192.0.2.8", 403), ("127.0.0.98", "192.0.2.9", 400)],
 )
-def test_a_load_balancer_may_name_the_client_and_nobody_else_may(
+def test_the_proxy_protocol_is_accepted_only_from_trusted_load_balancers(
     sender: str, named: str, status: int, routed: LoopbackSwarm
 ) -> None:
     with socket.create_connection((routed.address(2), HTTP), 10, (sender, 0)) as sock:
@@ -226,23 +226,23 @@ def test_a_load_balancer_may_name_the_client_and_nobody_else_may(
         assert int(read_all(sock).split()[1]) == status
 
 
-def test_a_label_takes_the_router_from_a_node(routed: LoopbackSwarm) -> None:
+def test_a_node_label_disables_the_router(routed: LoopbackSwarm) -> None:
     routed.swarmpy(1, "node", "update", "n2", "--label-add", "swarmpy.ingress=false")
     until(lambda: not workers(routed.pid(2)), 20, "n2 has no router")
     assert [ask(routed, node)[0] for node in NODES] == [200, 0, 200]
     routed.swarmpy(1, "node", "update", "n2", "--label-rm", "swarmpy.ingress")
-    until(lambda: ask(routed, 2)[0] == 200, 20, "n2 answers again")
+    until(lambda: ask(routed, 2)[0] == 200, 20, "n2 responds again")
 
 
-def test_a_worker_that_is_killed_refuses_nobody_and_cuts_only_whom_it_had(
+def test_killing_an_ingress_worker_only_resets_its_open_connections(
     routed: LoopbackSwarm,
 ) -> None:
     with load(routed, 1) as seen:
-        until(lambda: seen["answered"] > 100, 20, "requests are under way")
+        until(lambda: seen["answered"] > 100, 20, "requests are in flight")
         for worker in workers(routed.pid(1)):
             worker.kill()
         before = seen["answered"]
-        until(lambda: seen["answered"] > before + 100, 20, "they go on")
+        until(lambda: seen["answered"] > before + 100, 20, "requests continue")
     del seen["answered"]
     assert seen.total() <= CLIENTS, seen
     assert all("Reset" in why or "Disconnected" in why for why in seen), seen
@@ -250,7 +250,7 @@ def test_a_worker_that_is_killed_refuses_nobody_and_cuts_only_whom_it_had(
 
 @pytest.mark.parametrize("url", [f"http://{SHOP}:{HTTP}/", f"https://{SHOP}:{HTTPS}/api"])
 def test_curl_loses_no_request_to_a_worker_that_is_killed(url: str, routed: LoopbackSwarm) -> None:
-    """Untold, it asks again when a connection that it has kept ends. Source: RFC 9112, 9.3.1."""
+    """By default, curl retries when a reused connection closes. Source: RFC 9112, 9.3.1."""
     argv = ["curl", "-sk", "--http1.1", "--noproxy", "*", "--connect-to", f"::{routed.address(1)}:"]
     argv += ["-w", "%{stderr}%{http_code} %{exitcode} %{num_connects}\n", f"{url}?[1-{KEPT}]"]
     doomed = workers(routed.pid(1))
@@ -278,7 +278,7 @@ def test_none_of_20000_requests_is_lost_while_tasks_change_die_and_move(
         until(
             lambda: not routed.task_pids(3),
             40,
-            f"n3 has given its tasks away\n{routed.log_tail(3)}",
+            f"n3 is drained\n{routed.log_tail(3)}",
         )
-        until(lambda: seen.total() >= REQUESTS, 240, "enough were asked")
+        until(lambda: seen.total() >= REQUESTS, 240, "enough requests were sent")
     assert seen.keys() == {"answered"}, seen

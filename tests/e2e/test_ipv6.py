@@ -1,4 +1,4 @@
-"""Containers with both kinds of addresses, on three hosts."""
+"""Dual-stack (IPv4 and IPv6) containers on three hosts."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ def cluster(
 
 
 def lan(host: Host) -> str:
-    """Return a host's own address between hosts."""
+    """Return a host's IPv6 address on the LAN."""
     return f"fd99::{host.number}"
 
 
 def ipv6_of(cluster: Cluster, service: str) -> dict[str, str]:
-    """Return host's address -> IPv6 address of the service's task there."""
+    """Return host address -> IPv6 address of the service's task on that host."""
     rows = cluster.json(cluster.hosts[0], "network", "ls")
     networks = DualStack.of(Network(subnet=r["subnet"], ipv6_subnet=r["ipv6_subnet"]) for r in rows)
     return {host: networks.ipv6(one) for host, one in Ends(cluster, service).address.items()}
@@ -68,12 +68,12 @@ def test_containers_on_different_hosts_reach_each_other_by_ipv6(
     for one, other in pairs(cluster):
         address = addresses[other.address]
         assert ends.reaches(one, address), f"{one.name} does not reach {other.name}"
-        assert ends.reaches(one, address, size=4000), "packets in pieces do not arrive"
+        assert ends.reaches(one, address, size=4000), "fragmented packets do not arrive"
         assert ends.answers(one, f"[{address}]")
-        assert ends.reaches(one, ends.address[other.address]), "IPv4 goes on"
+        assert ends.reaches(one, ends.address[other.address]), "IPv4 still works"
 
 
-def test_a_name_means_ipv6_addresses_too(cluster: Cluster) -> None:
+def test_dns_returns_ipv6_addresses(cluster: Cluster) -> None:
     ends, addresses = Ends(cluster, "six_web"), ipv6_of(cluster, "six_web")
     for host in cluster.hosts:
         until(
@@ -82,7 +82,7 @@ def test_a_name_means_ipv6_addresses_too(cluster: Cluster) -> None:
                 <= set(ends.run(host, "nslookup", "tasks.web").split())
             ),
             10,
-            "every task is named",
+            "every task is in DNS",
         )
 
 
@@ -96,7 +96,7 @@ def test_a_container_reaches_only_networks_that_it_joined_by_ipv6(cluster: Clust
         assert found == own | outside, one
 
 
-def test_a_published_port_answers_ipv6_clients(cluster: Cluster) -> None:
+def test_a_published_port_serves_ipv6_clients(cluster: Cluster) -> None:
     asker, *others = cluster.hosts
     for host in others:
         said = asker.exec("curl", "-s", "-m", "5", f"http://[{lan(host)}]:8080/")

@@ -1,4 +1,4 @@
-"""Three hosts whose traffic the kernel carries: whom tasks see, and what goes on without whom."""
+"""The nftables data plane on three hosts: load balancing, source addresses and resilience."""
 
 from __future__ import annotations
 
@@ -85,8 +85,9 @@ spec:
 
 @pytest.fixture(scope="module")
 def cluster(hosts: list[Host], tmp_path_factory: pytest.TempPathFactory) -> Cluster:
-    """Three nodes with the stack "t" on them; their hosts forward nothing by default, and what
-    networks get their subnets from begins with the hosts' own.
+    """Three nodes running the stack "t".
+
+    The hosts drop forwarded traffic by default, and the address pool starts with their own subnet.
     """
     made = Cluster(hosts[:3])
     first, *others = made.hosts
@@ -103,12 +104,12 @@ def cluster(hosts: list[Host], tmp_path_factory: pytest.TempPathFactory) -> Clus
 
 
 def ask_from_outside(host: Host, port: int = 8080) -> list[str]:
-    """Return (who answers, whom it sees) at a port of a host; [] when nobody answers."""
+    """Request a host's port. Return [responding task, client address it saw], or [] on failure."""
     return ask_address(host.address, port)
 
 
 def ask_address(address: str, port: int) -> list[str]:
-    """Likewise at an address."""
+    """Request an address from outside the swarm, with the same result format."""
     url = f"http://{address}:{port}/cgi-bin/who"
     inside = ("nsenter", f"--net=/run/netns/{FABRIC}")
     said = run(*inside, "curl", "-sf", "--max-time", "2", url, check=False)
@@ -116,12 +117,12 @@ def ask_address(address: str, port: int) -> list[str]:
 
 
 def answers(host: Host, port: int, times: int) -> list[str]:
-    """Return who answers when a port of a host is asked so often."""
+    """Send `times` requests to a host's port and return the names of the responding tasks."""
     return [name for _ in range(times) for name in ask_from_outside(host, port)[:1]]
 
 
 def until_it_answers(host: Host, timeout_s: float, port: int = 8080) -> None:
-    until(lambda: ask_from_outside(host, port), timeout_s, f"{host.name} answers")
+    until(lambda: ask_from_outside(host, port), timeout_s, f"{host.name} responds")
 
 
 def container(host: Host, service: str) -> str:
@@ -131,12 +132,12 @@ def container(host: Host, service: str) -> str:
 
 
 def ask_from_task(host: Host, service: str, address: str) -> list[str]:
-    """Return (who answers, whom it sees) at an address, asked by a task of a service."""
+    """Request an address from a task. Return [responding task, client address it saw]."""
     return ask_often(host, service, address, 1)[0]
 
 
 def ask_often(host: Host, service: str, address: str, times: int) -> list[list[str]]:
-    """Likewise of each time."""
+    """Request an address `times` times from a task and return each result."""
     asked = f"echo $(timeout 2 wget -q -O - http://{address}/cgi-bin/who);"
     said = host.docker("exec", container(host, service), "sh", "-c", asked * times)
     return [line.split() for line in said.splitlines()]
@@ -152,7 +153,7 @@ def virtual_addresses(cluster: Cluster, service: str) -> dict[str, str]:
     return {names[one["network_id"]]: one["address"] for one in row["virtual_addresses"]}
 
 
-def test_every_node_says_what_carries_its_traffic(cluster: Cluster) -> None:
+def test_every_node_reports_its_data_plane(cluster: Cluster) -> None:
     for host in cluster.hosts:
         state_dir = str(cluster.state_dir(host))
         said = cluster.swarmpy(host, "doctor", "--state-dir", state_dir, check=False).stdout
@@ -169,7 +170,7 @@ def test_no_network_gets_the_subnet_that_hosts_are_on(cluster: Cluster) -> None:
     assert f"'n' asks for {LAN}, but node" in refused.stderr
 
 
-def test_a_published_port_answers_on_every_host_and_its_task_sees_the_client(
+def test_a_published_port_works_on_every_host_and_preserves_the_client_address(
     cluster: Cluster,
 ) -> None:
     for host in cluster.hosts:
@@ -177,29 +178,29 @@ def test_a_published_port_answers_on_every_host_and_its_task_sees_the_client(
         assert {ask_from_outside(host)[1] for _ in range(20)} == {CLIENT}
 
 
-def test_a_virtual_address_leads_to_all_tasks_of_the_network_on_the_node(cluster: Cluster) -> None:
+def test_a_vip_on_a_node_scoped_network_balances_over_the_local_tasks(cluster: Cluster) -> None:
     address = virtual_addresses(cluster, "t_web")["t_inner"]
     for host in cluster.hosts:
         answered = {name for name, _ in ask_often(host, "t_ask", address, 25)}
         assert answered == names_of([host], "t_web")
 
 
-def test_on_an_overlay_it_leads_to_the_tasks_on_all_nodes(cluster: Cluster) -> None:
+def test_a_vip_on_an_overlay_balances_over_the_tasks_on_all_nodes(cluster: Cluster) -> None:
     address = virtual_addresses(cluster, "t_web")["t_wide"]
     for host in cluster.hosts:
         answers = ask_often(host, "t_ask", address, 60)
         assert all(answers), f"{answers.count([])} of 60 were not answered on {host.name}"
         assert len({name for name, _ in answers}) == 9
         own = {seen for _, seen in answers}
-        assert len(own) == 1, "tasks see who asks, wherever they are"
+        assert len(own) == 1, "tasks on all nodes see the client's address"
 
 
-def test_net_doctor_names_what_containers_and_clients_miss(cluster: Cluster) -> None:
+def test_net_doctor_reports_unreachable_dns_vips_and_published_ports(cluster: Cluster) -> None:
     first, ailing, _ = cluster.hosts
     address = virtual_addresses(cluster, "t_web")["t_wide"]
 
     def faults() -> dict[tuple[str, str], set[str]]:
-        """Return (host, what) -> about what, of all that is missed on any host."""
+        """Return (host, purpose) -> targets for every failed check."""
         said = cluster.swarmpy(first, "net", "doctor", "--format", "json", check=False)
         nodes = {one["id"]: one["status"]["address"] for one in cluster.json(first, "node", "ls")}
         found: dict[tuple[str, str], set[str]] = {}
@@ -231,7 +232,7 @@ def test_net_doctor_names_what_containers_and_clients_miss(cluster: Cluster) -> 
     assert "names, services and published ports answer" in said
 
 
-def test_no_replica_is_asked_much_less_than_others(cluster: Cluster) -> None:
+def test_requests_are_balanced_evenly_across_replicas(cluster: Cluster) -> None:
     for host in cluster.hosts:
         asked = Counter(name for name, _ in ask_often(host, "t_ask", "green", 300))
         assert asked.total() == 300
@@ -240,7 +241,7 @@ def test_no_replica_is_asked_much_less_than_others(cluster: Cluster) -> None:
 
 
 def names_of(hosts: list[Host], service: str) -> set[str]:
-    """Return what the containers of a service call themselves on these hosts."""
+    """Return the hostnames of a service's containers on these hosts."""
     found = [
         host.docker("exec", one, "hostname").strip()
         for host in hosts
@@ -249,13 +250,13 @@ def names_of(hosts: list[Host], service: str) -> set[str]:
     return set(found)
 
 
-def test_another_selector_moves_a_load_balancer_and_nobody_notices(cluster: Cluster) -> None:
+def test_changing_a_load_balancers_selector_fails_no_request(cluster: Cluster) -> None:
     first, second = cluster.hosts[:2]
-    port = "8090@8000:80"  # published, its own, the tasks'
+    port = "8090@8000:80"  # published@service:target
     made = ("balancer", "create", "site", "-s", "colour=blue", "-p", port, "--network", "t_wide")
     cluster.swarmpy(first, *made)
     blue, green = (names_of(cluster.hosts, one) for one in ("t_blue", "t_green"))
-    until(lambda: ask_from_task(second, "t_ask", "site:8000"), 10, "its name and port answer")
+    until(lambda: ask_from_task(second, "t_ask", "site:8000"), 10, "its name and port work")
     for host in cluster.hosts:
         until_it_answers(host, 10, 8090)
         assert {ask_from_outside(host, 8090)[0] for _ in range(40)} == blue
@@ -268,10 +269,10 @@ def test_another_selector_moves_a_load_balancer_and_nobody_notices(cluster: Clus
 
     with ThreadPoolExecutor(1) as pool:
         asking = pool.submit(keep_asking)
-        until(lambda: len(answers) > 10, 30, "blue answers")
+        until(lambda: len(answers) > 10, 30, "blue responds")
         cluster.swarmpy(first, "balancer", "select", "site", "colour=green")
         moved = time.monotonic()
-        until(lambda: answers[-1][0] > moved + 4, 30, "it was asked for long enough")
+        until(lambda: answers[-1][0] > moved + 4, 30, "enough time has passed")
         enough.set()
         asking.result()
     assert all(said for _, said in answers), "no request fails meanwhile"
@@ -280,7 +281,7 @@ def test_another_selector_moves_a_load_balancer_and_nobody_notices(cluster: Clus
     assert {ask_from_outside(host, 8090)[0] for host in cluster.hosts for _ in range(4)} == green
 
 
-def test_a_new_version_gets_as_many_connections_as_its_weight_says(cluster: Cluster) -> None:
+def test_connections_are_distributed_by_weight(cluster: Cluster) -> None:
     first = cluster.hosts[0]
     green = names_of(cluster.hosts, "t_green")
     made = ("create", "shop", "-s", "app=shop", "--weight", "colour=blue:9", "-p", "8092@80")
@@ -292,10 +293,10 @@ def test_a_new_version_gets_as_many_connections_as_its_weight_says(cluster: Clus
         assert sum(name in green for name in met) < 15
     cluster.swarmpy(first, "balancer", "weigh", "shop", "colour=blue:0")
     for host in cluster.hosts:
-        until(lambda: set() < {*answers(host, 8092, 9)} <= green, 10, "green answers alone")  # noqa: B023
+        until(lambda: set() < {*answers(host, 8092, 9)} <= green, 10, "only green responds")  # noqa: B023
 
 
-def test_an_external_address_leads_to_the_tasks_from_whichever_node_has_it(
+def test_an_external_address_works_on_whichever_node_has_it(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     file = tmp_path / "service.yaml"
@@ -304,13 +305,13 @@ def test_an_external_address_leads_to_the_tasks_from_whichever_node_has_it(
     for host in cluster.hosts:
         until_it_answers(host, 10, 8091)
         run("ip", "-n", host.namespace, "addr", "add", f"{DOOR}/24", "dev", "eth0")
-        run("ip", "-n", FABRIC, "neigh", "flush", "to", DOOR)  # who takes an address over says so
+        run("ip", "-n", FABRIC, "neigh", "flush", "to", DOOR)  # stands in for a gratuitous ARP
         seen = {(name, CLIENT) for name in names_of(cluster.hosts, "t_blue")}
         assert {tuple(ask_address(DOOR, 8091)) for _ in range(16)} == seen
         run("ip", "-n", host.namespace, "addr", "del", f"{DOOR}/24", "dev", "eth0")
 
 
-def test_a_network_policy_holds_on_every_host(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_network_policy_is_enforced_on_every_host(cluster: Cluster, tmp_path: Path) -> None:
     first = cluster.hosts[0]
     (home, *_) = cluster.running_on(first, "t_blue")
     friend = next(host for host in cluster.hosts if host.address == home)
@@ -319,7 +320,7 @@ def test_a_network_policy_holds_on_every_host(cluster: Cluster, tmp_path: Path) 
         return all(ask_often(host, "t_ask", "green", 4))
 
     def stays_shut(host: Host) -> bool:
-        until(lambda: not ask_from_task(host, "t_ask", "green"), 10, "it is shut")
+        until(lambda: not ask_from_task(host, "t_ask", "green"), 10, "it is blocked")
         return ask_often(host, "t_ask", "green", 3) == [[]] * 3
 
     assert all(map(is_open, cluster.hosts))
@@ -341,17 +342,17 @@ def test_a_task_reaches_itself_by_its_services_address(cluster: Cluster) -> None
         assert all(answered), f"on {network}"
 
 
-def test_who_is_on_another_network_does_not_reach_it(cluster: Cluster) -> None:
+def test_a_vip_is_unreachable_from_another_network(cluster: Cluster) -> None:
     address = virtual_addresses(cluster, "t_web")["t_back"]
     assert ask_from_task(cluster.hosts[0], "t_ask", address) == []
 
 
-def test_traffic_goes_on_without_the_daemon(cluster: Cluster) -> None:
+def test_traffic_continues_without_the_daemon(cluster: Cluster) -> None:
     (home,) = cluster.running_on(cluster.hosts[0], "t_edge")
     victim = next(host for host in cluster.hosts[1:] if host.address != home)
     address = virtual_addresses(cluster, "t_web")["t_inner"]
     cluster.kill_node(victim)
-    time.sleep(6)  # by then the others know
+    time.sleep(6)  # long enough for the other nodes to detect the failure
     assert all(ask_from_outside(victim) for _ in range(5))
     assert all(ask_from_task(victim, "t_ask", address) for _ in range(5))
     cluster.start_node(victim)
@@ -368,7 +369,7 @@ def test_ports_follow_a_task_that_moves(cluster: Cluster) -> None:
         until_it_answers(one, 20)
 
 
-def test_leaving_takes_every_rule_away(cluster: Cluster) -> None:
+def test_leaving_removes_every_rule(cluster: Cluster) -> None:
     leaver = cluster.hosts[2]
     state_dir = str(cluster.state_dir(leaver))
     cluster.swarmpy(leaver, "leave", "--state-dir", state_dir)
@@ -383,7 +384,7 @@ def test_leaving_takes_every_rule_away(cluster: Cluster) -> None:
 def test_a_node_without_kernel_rules_reaches_the_same_addresses(cluster: Cluster) -> None:
     *others, plain = cluster.hosts
     cluster.join(plain, "worker", "--data-plane", "mesh")
-    until(lambda: names_of([plain], "t_ask"), 30, "it has a task that asks")
+    until(lambda: names_of([plain], "t_ask"), 30, "it runs a client task")
     address = virtual_addresses(cluster, "t_web")["t_wide"]
     own = plain.docker("exec", container(plain, "t_ask"), "ip", "-o", "addr")
     for asked, service in ((address, "t_web"), ("site:8000", "t_green")):
@@ -391,5 +392,5 @@ def test_a_node_without_kernel_rules_reaches_the_same_addresses(cluster: Cluster
         names, seen = map(set, zip(*ask_often(plain, "t_ask", asked, 60), strict=True))
         assert len(names & names_of(others, service)) >= 2
         assert f"{seen.pop().removeprefix('[::ffff:').rstrip(']')}/" in own
-        assert not seen, "tasks see who asks"
+        assert not seen, "tasks see the client's address"
     assert "table ip swarmpy\n" not in plain.exec("nft", "list", "tables")

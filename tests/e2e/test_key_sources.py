@@ -1,4 +1,4 @@
-"""Real nodes whose own key is brought by somebody, or by systemd."""
+"""Real nodes whose key comes from a passphrase, the kernel keyring or a systemd credential."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def has_keyring() -> bool:
         return False
 
 
-def test_a_passphrase_and_the_unlock_key_are_asked_for_in_turn(swarm: LoopbackSwarm) -> None:
+def test_unlock_prompts_for_the_passphrase_and_then_the_unlock_key(swarm: LoopbackSwarm) -> None:
     init = ("init", "--autolock", "--key-source", "passphrase", *swarm.flags(1))
     swarm.swarmpy(1, *init, stdin="", code=2)
     assert not swarm.dir(1).exists()
@@ -44,8 +44,8 @@ def test_a_passphrase_and_the_unlock_key_are_asked_for_in_turn(swarm: LoopbackSw
     assert "motd" in swarm.swarmpy(1, "config", "ls").stdout
 
 
-@pytest.mark.skipif(not has_keyring(), reason="this kernel, or its jail, has no keyring")
-def test_a_node_whose_key_the_keyring_lost_waits_for_it(swarm: LoopbackSwarm) -> None:
+@pytest.mark.skipif(not has_keyring(), reason="the kernel keyring is not available")
+def test_a_node_stays_locked_when_its_key_is_missing_from_the_keyring(swarm: LoopbackSwarm) -> None:
     swarm.init(1, "--key-source", "keyring")
     found = re.search(r"SWMNODE-1-\w+", (swarm.root / "n1.log").read_text())
     assert found is not None
@@ -55,7 +55,7 @@ def test_a_node_whose_key_the_keyring_lost_waits_for_it(swarm: LoopbackSwarm) ->
         swarm.start(1)
         swarm.until_answers(1)
         swarm.kill(1)
-        kernel_keyring.remove(f"swarmpy:{node_id}")  # as a boot does
+        kernel_keyring.remove(f"swarmpy:{node_id}")  # as a reboot does
         swarm.start(1)
         assert "this node is locked" in swarm.swarmpy(1, "node", "ls", code=1).stderr
         swarm.swarmpy(1, "unlock", stdin=found.group())
@@ -70,7 +70,7 @@ def test_a_node_whose_key_the_keyring_lost_waits_for_it(swarm: LoopbackSwarm) ->
         kernel_keyring.remove(f"swarmpy:{node_id}")
 
 
-def test_a_credential_that_systemd_passes_opens_the_node(swarm: LoopbackSwarm) -> None:
+def test_a_systemd_credential_unlocks_the_node(swarm: LoopbackSwarm) -> None:
     credentials = swarm.root / "credentials"
     credentials.mkdir()
     (credentials / "swarmpy-key").write_bytes(bytes(range(64)))
@@ -94,5 +94,5 @@ def test_a_node_does_not_run_twice(swarm: LoopbackSwarm) -> None:
 
 
 def fails(swarm: LoopbackSwarm, why: str) -> None:
-    """Start the node, and see it end with one message."""
+    """Start the node and assert that it exits with the given message."""
     assert why in swarm.run_to_its_end(1)

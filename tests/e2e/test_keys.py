@@ -1,4 +1,4 @@
-"""Real managers on loopback addresses: locked, unlocked, rotated, backed up, restored, rescued."""
+"""Autolock, key rotation, backup, restore and quorum recovery with real managers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def recovery_key(said: str) -> str:
 
 
 def objects(swarm: LoopbackSwarm, number: int) -> dict[str, Any]:
-    """Return what people have made, by kind."""
+    """Return the user-created objects by kind."""
     named = {
         noun: sorted((row["id"], row["spec"]["name"]) for row in swarm.json(number, noun, "ls"))
         for noun in ("service", "secret", "config")
@@ -39,7 +39,7 @@ def objects(swarm: LoopbackSwarm, number: int) -> dict[str, Any]:
 
 
 def places_of(canary: str, directory: Path) -> list[str]:
-    """Return the files that show the canary: as it is, in base64 at any offset, or in hex."""
+    """Return the files that contain the canary as plain text, hex, or base64 at any offset."""
     plain = canary.encode()
     shapes = {plain, plain.hex().encode(), plain.hex().upper().encode()}
     for offset in range(3):
@@ -64,14 +64,16 @@ def places_of(canary: str, directory: Path) -> list[str]:
     ],
     ids=["raw", "hex", "base64 at 9", "base64 at 5", "base64 at 0"],
 )
-def test_the_search_finds_a_canary_that_is_there(tmp_path: Path, shown: bytes) -> None:
+def test_the_search_finds_the_canary_in_every_encoding(tmp_path: Path, shown: bytes) -> None:
     (tmp_path / "deep").mkdir()
     (tmp_path / "deep" / "file").write_bytes(b"before" + shown + b"after")
     (tmp_path / "innocent").write_bytes(b"before" + shown[1:4] + b"after")
     assert set(places_of(CANARY, tmp_path)) == {"deep/file"}
 
 
-def test_a_promoted_node_is_locked_too_and_a_demoted_one_forgets(swarm: LoopbackSwarm) -> None:
+def test_a_promoted_node_is_locked_and_a_demoted_node_deletes_its_keys(
+    swarm: LoopbackSwarm,
+) -> None:
     swarm.init(1, "--autolock")
     key = unlock_key(swarm, 1)
     swarm.join(2, "worker")
@@ -91,7 +93,9 @@ def test_a_promoted_node_is_locked_too_and_a_demoted_one_forgets(swarm: Loopback
     assert "is a worker" in swarm.swarmpy(2, "unlock-key", code=1).stderr
 
 
-def test_a_locked_manager_tells_so_and_opens_with_the_right_key_only(swarm: LoopbackSwarm) -> None:
+def test_a_locked_manager_reports_it_and_only_unlocks_with_the_right_key(
+    swarm: LoopbackSwarm,
+) -> None:
     swarm.init(1, "--autolock")
     key = unlock_key(swarm, 1)
     swarm.deploy(1, CANARY)
@@ -110,14 +114,14 @@ def test_a_locked_manager_tells_so_and_opens_with_the_right_key_only(swarm: Loop
     swarm.swarmpy(1, "unlock", stdin=typo + "\n", code=2)
     assert "no unlock key" in swarm.swarmpy(1, "unlock", stdin="", code=2).stderr
     swarm.swarmpy(1, "secret", "ls", code=1)
-    assert swarm.task_pids(1) == pids, "what runs is left alone"
+    assert swarm.task_pids(1) == pids, "running tasks are not affected"
     swarm.swarmpy(1, "unlock", stdin=key + "\n")
     assert objects(swarm, 1) == before
     assert swarm.task_pids(1) == pids
     assert "not locked" in swarm.swarmpy(1, "unlock", stdin=key, code=1).stderr
 
 
-def test_no_file_of_a_node_shows_what_a_service_holds(swarm: LoopbackSwarm) -> None:
+def test_no_node_file_contains_service_secrets_in_plain_text(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     swarm.deploy(1, CANARY)
     assert places_of(CANARY, swarm.dir(1)) == []
@@ -131,7 +135,7 @@ def test_no_file_of_a_node_shows_what_a_service_holds(swarm: LoopbackSwarm) -> N
     swarm.stop(1)
     assert places_of(CANARY, swarm.dir(1)) == []
     assert places_of(key, swarm.dir(1)) == []
-    assert places_of("BEGIN EC", swarm.dir(1)) == [], "no other private key is there"
+    assert places_of("BEGIN EC", swarm.dir(1)) == [], "no plain-text private key"
     private = [path.name for path in swarm.dir(1).rglob("*") if path.is_file()
                and b"PRIVATE KEY" in path.read_bytes()]  # fmt: skip
     assert private == []
@@ -148,7 +152,7 @@ def test_turning_autolock_off_lets_a_manager_start_by_itself(swarm: LoopbackSwar
     swarm.until_answers(1)
 
 
-def test_a_rotated_key_opens_all_but_who_was_down(swarm: LoopbackSwarm) -> None:
+def test_a_rotated_key_unlocks_all_managers_except_one_that_was_down(swarm: LoopbackSwarm) -> None:
     swarm.init(1, "--autolock")
     for number in (2, 3):
         swarm.join(number, "manager")
@@ -176,7 +180,7 @@ def test_a_rotated_key_opens_all_but_who_was_down(swarm: LoopbackSwarm) -> None:
     swarm.swarmpy(3, "unlock", stdin=new)
 
 
-def test_a_backup_becomes_the_same_swarm_in_an_empty_directory(swarm: LoopbackSwarm) -> None:
+def test_a_backup_restores_the_same_swarm_into_an_empty_directory(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     for number in (2, 3):
         swarm.join(number, "manager")
@@ -236,7 +240,7 @@ def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> N
 
 
 @pytest.mark.parametrize("autolock", [False, True], ids=["open", "locked"])
-def test_one_manager_goes_on_when_two_of_three_are_lost(
+def test_force_new_cluster_recovers_from_losing_two_of_three_managers(
     swarm: LoopbackSwarm, autolock: bool
 ) -> None:
     swarm.init(1, *(["--autolock"] if autolock else []))
@@ -266,7 +270,7 @@ def test_one_manager_goes_on_when_two_of_three_are_lost(
         assert objects(swarm, 1) == before
         swarm.swarmpy(1, "config", "create", "later", "-", stdin="x")
         until(lambda: ready_addresses(swarm) == 2, 40, "the worker is back")
-        assert swarm.task_pids(4) & pids, "its tasks went on"
+        assert swarm.task_pids(4) & pids, "its tasks kept running"
         swarm.start(2)
         swarm.start(3)
         refused_everywhere(swarm)
@@ -279,7 +283,7 @@ def ready_addresses(swarm: LoopbackSwarm) -> int:
 
 
 def refused_everywhere(swarm: LoopbackSwarm) -> None:
-    """Those that come back change nothing here: they are no members, and their rows are gone."""
+    """Assert that the restarted old managers are not members and cannot disrupt the swarm."""
     swarm.swarmpy(1, "config", "create", "undisturbed", "-", stdin="x")
     rows = swarm.json(1, "node", "ls")
     assert len(rows) == 2

@@ -1,4 +1,4 @@
-"""Managers in real processes are killed and frozen: what was acknowledged is kept, once."""
+"""Acknowledged writes survive, exactly once, while manager processes are killed and frozen."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.e2e.campaign import Campaign
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("managers", [3, 5])
-async def test_what_was_acknowledged_is_on_every_manager_exactly_once(
+async def test_acknowledged_writes_are_on_every_manager_exactly_once(
     tmp_path: Path, managers: int
 ) -> None:
     verdict = await Campaign(tmp_path, managers, seed=20).run(faults=20)

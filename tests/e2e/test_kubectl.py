@@ -1,4 +1,4 @@
-"""A tutorial's commands, as they are written there, and what else kubectl's users type."""
+"""`swarmpy kubectl` runs a tutorial's commands verbatim, and other common kubectl commands."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm, swarmpy
+from tests.e2e.paths import TUTORIAL
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
-TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 BLUE = "gcr.io/hello/imageview:blue"
 
 
@@ -32,14 +32,14 @@ class Kubectl:
         return self.swarm.must("kubectl", *words, stdin=stdin)
 
     def start(self, *words: str) -> subprocess.Popen[str]:
-        """Start what goes on until it is interrupted."""
+        """Start a command that runs until it is interrupted."""
         environment = {**os.environ, "SWARMPY_HOST": self.swarm.host(1)}
         return subprocess.Popen(
             [SWARMPY, "kubectl", *words], stdout=subprocess.PIPE, text=True, env=environment
         )
 
     def column(self, *words: str) -> list[str]:
-        """Return what stands first in each row of a table."""
+        """Return the first column of a table."""
         return [line.split()[0] for line in self("get", *words, "--no-headers").splitlines()]
 
     def json(self, *words: str) -> Any:
@@ -62,7 +62,7 @@ def kubectl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubectl]:
         yield Kubectl(swarm)
 
 
-def test_the_tutorials_commands_run_as_they_are_written(kubectl: Kubectl) -> None:
+def test_the_tutorial_commands_run_verbatim(kubectl: Kubectl) -> None:
     watching = kubectl.start("get", "jobs", "—watch")
     assert kubectl("create", "-f", "config/cronjob.yaml") == "cronjob.batch/showdate created\n"
     assert len(kubectl.column("nodes")) == 2
@@ -88,10 +88,10 @@ def test_the_tutorials_commands_run_as_they_are_written(kubectl: Kubectl) -> Non
     kubectl("rollout", "status", "deployment/webserver-blue")
     others = kubectl.column("pods", "-l", "color=blue")
     assert len(others) == 3
-    assert not set(others) & set(pods), "the Deployment made its ReplicaSet anew"
+    assert not set(others) & set(pods), "the Deployment recreated its ReplicaSet"
     pods = others
     assert kubectl("delete", "pod", pods[0]) == f'pod "{pods[0]}" deleted\n'
-    until(lambda: len(kubectl.column("pods", "-l", "color=blue")) == 3, 20, "another pod is there")
+    until(lambda: len(kubectl.column("pods", "-l", "color=blue")) == 3, 20, "the pod is replaced")
     assert pods[0] not in kubectl.column("pods")
     assert kubectl.column("services") == ["webserver"]
     assert kubectl.column("cronjob") == ["showdate"]
@@ -143,7 +143,7 @@ def test_an_account_sees_the_pods_of_one_namespace_and_nothing_else(
     assert "not there any more" in says("get", "pods", "-n", "shop")[1]
 
 
-def test_people_take_part_in_what_a_pod_runs(kubectl: Kubectl) -> None:
+def test_run_attaches_to_the_pod(kubectl: Kubectl) -> None:
     image = "--image=swarmpy/hello:1"
     said = kubectl("run", "-i", "--rm", "cat", image, "--restart=Never", "--", "cat", stdin="mine")
     assert said.startswith("mine"), said
@@ -154,7 +154,9 @@ def test_people_take_part_in_what_a_pod_runs(kubectl: Kubectl) -> None:
     kubectl("delete", "pod", "late")
 
 
-def test_what_else_people_do_with_a_deployment(kubectl: Kubectl, tmp_path: Path) -> None:
+def test_rollout_exec_cp_and_port_forward_work_on_a_deployment(
+    kubectl: Kubectl, tmp_path: Path
+) -> None:
     kubectl("create", "deployment", "web", "--image=swarmpy/hello:1", "--port=80")
     kubectl("wait", "--for=condition=Available", "deployment/web", "--timeout=60s")
     kubectl("set", "image", "deployment/web", "web=swarmpy/hello:2")
@@ -187,7 +189,7 @@ def test_what_else_people_do_with_a_deployment(kubectl: Kubectl, tmp_path: Path)
     kubectl("delete", "deployment", "web")
 
 
-def test_manifests_say_what_would_change_and_what_they_name_no_more_goes(
+def test_diff_shows_changes_and_prune_deletes_unlisted_objects(
     kubectl: Kubectl, tmp_path: Path
 ) -> None:
     def config(name: str, value: str) -> str:

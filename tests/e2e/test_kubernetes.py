@@ -1,4 +1,4 @@
-"""A tutorial's manifests, as they are written there, on a real swarm."""
+"""A tutorial's Kubernetes manifests run unmodified on a real swarm."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ import pytest
 
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
+from tests.e2e.paths import TUTORIAL
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
-TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 PAGE = """
 {apiVersion: v1, kind: Pod, metadata: {name: pod, labels: {app: page}},
  spec: {containers: [{name: page, image: "swarmpy/hello:1"}]}}
@@ -55,7 +55,7 @@ def manifest(name: str) -> str:
 
 
 def load(address: str) -> subprocess.Popen[str]:
-    """Ask a node for its share of pages, each on a connection of its own."""
+    """Send a node its share of the requests, each on a new connection."""
     return subprocess.Popen(
         [
             *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
@@ -67,7 +67,7 @@ def load(address: str) -> subprocess.Popen[str]:
     )
 
 
-def test_neither_another_selector_nor_another_image_fails_a_request(swarm: LocalSwarm) -> None:
+def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) -> None:
     swarm.must("create", "-f", manifest("configmap"), "-f", manifest("secrets"))
     colours = ["-f", manifest("deployment-blue"), "-f", manifest("deployment-green")]
     swarm.must("create", *colours, "--set", "PROJECT_ID=hello", "--wait")
@@ -76,7 +76,7 @@ def test_neither_another_selector_nor_another_image_fails_a_request(swarm: Local
     def answers(version: int) -> bool:
         return all(f"version {version}" in node.get(80) for node in swarm.nodes for _ in range(5))
 
-    until(lambda: answers(1), 30, "every node answers with the blue version")
+    until(lambda: answers(1), 30, "every node serves the blue version")
     callers = [load(swarm.nodes[n % len(swarm.nodes)].address) for n in range(CALLERS)]
     green = Path(manifest("service")).read_text().replace("color: blue", "color: green")
     assert swarm.must("apply", "-f", "-", stdin=green) == "service/webserver configured\n"
@@ -105,7 +105,7 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
     until(lambda: hears("default_pod.1", "web.shop", "version 2"), 20, "a pod finds the stack")
     until(lambda: hears("shop_web.1", "page.default", "version 1"), 20, "the stack finds the pod")
     for task in ("shop_web.1", "default_pod.1"):
-        assert hears(task, "page.default:81", "version 1"), "a port leads to its targetPort"
+        assert hears(task, "page.default:81", "version 1"), "a port maps to its targetPort"
 
     def answers() -> list[str]:
         return [node.get(80, host="page.example") for node in swarm.nodes]
@@ -116,7 +116,7 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
     swarm.must("delete", "-f", "-", stdin=PAGE)
 
 
-def test_a_cron_job_says_hello_each_minute(swarm: LocalSwarm) -> None:
+def test_a_cron_job_runs_every_minute(swarm: LocalSwarm) -> None:
     again = swarm.run("create", "-f", manifest("cronjob"))
     assert (again.returncode, "exists already" in again.stderr) == (6, True)
 

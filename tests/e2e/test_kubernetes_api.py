@@ -1,4 +1,4 @@
-"""Programs of others speak with the swarm as with Kubernetes: kubectl itself, a Python client."""
+"""The real kubectl, the Python client and the web UI work against the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from tests.e2e.browser import opened
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
+from tests.e2e.paths import TUTORIAL
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 kubernetes: Any = typed_in_parts
 KUBECTL = shutil.which("kubectl") or ""
-TUTORIAL = Path(__file__).parents[1] / "kubernetes" / "decode" / "cases"
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ def swarm() -> Iterator[LocalSwarm]:
 
 @contextlib.contextmanager
 def serving(swarm: LocalSwarm, *words: str) -> Iterator[str]:
-    """Run a command that serves until it is interrupted; give the address that it says last."""
+    """Run a server command and yield the address at the end of its first output line."""
     environment = {**os.environ, "SWARMPY_HOST": swarm.host(1)}
     server = subprocess.Popen([SWARMPY, *words], stdout=subprocess.PIPE, text=True, env=environment)
     assert server.stdout is not None
@@ -75,7 +75,7 @@ def kubectl(api: str, tmp_path: Path) -> Kubectl:
     return Kubectl(api, tmp_path / "cache")
 
 
-def test_kubectl_itself_runs_what_a_tutorial_says(kubectl: Kubectl, tmp_path: Path) -> None:
+def test_real_kubectl_runs_the_tutorial(kubectl: Kubectl, tmp_path: Path) -> None:
     for name in ("configmap", "secrets", "cronjob", "deployment-green", "service"):
         path = tmp_path / f"{name}.yaml"
         text = (TUTORIAL / f"tutorial-{name}.yaml").read_text()
@@ -97,7 +97,7 @@ def test_kubectl_itself_runs_what_a_tutorial_says(kubectl: Kubectl, tmp_path: Pa
     until(
         lambda: kubectl("get", "deploy", "webserver-green", "--no-headers").split()[1] == "3/3",
         20,
-        "another pod is there",
+        "the pod is replaced",
     )
     assert "showdate" in kubectl("get", "cronjob")
     assert "webserver" in kubectl("describe", "service", "webserver")
@@ -105,7 +105,7 @@ def test_kubectl_itself_runs_what_a_tutorial_says(kubectl: Kubectl, tmp_path: Pa
         assert "deleted" in kubectl("delete", "-f", str(tmp_path / f"{name}.yaml"))
 
 
-def test_kubectl_itself_changes_a_deployment(kubectl: Kubectl) -> None:
+def test_real_kubectl_updates_a_deployment(kubectl: Kubectl) -> None:
     kubectl("create", "deployment", "web", "--image=swarmpy/hello:1")
     kubectl("scale", "deployment/web", "--replicas=2")
     kubectl("set", "image", "deployment/web", "hello=swarmpy/hello:2")
@@ -126,7 +126,7 @@ def test_kubectl_itself_changes_a_deployment(kubectl: Kubectl) -> None:
     assert kubectl("get", "all") == ""
 
 
-def test_a_program_follows_a_pod_and_speaks_in_it(api: str) -> None:
+def test_the_python_client_can_watch_exec_and_port_forward(api: str) -> None:
     configuration = kubernetes.client.Configuration(host=api)
     with kubernetes.client.ApiClient(configuration) as client:
         core = kubernetes.client.CoreV1Api(client)
@@ -145,7 +145,7 @@ def test_a_program_follows_a_pod_and_speaks_in_it(api: str) -> None:
             if phases[-1] == "Running":
                 watch.stop()
         said = "serving on port 80"
-        until(lambda: said in core.read_namespaced_pod_log("shell", "default"), 10, "it speaks")
+        until(lambda: said in core.read_namespaced_pod_log("shell", "default"), 10, "it has logged")
         say = ["sh", "-c", "read line; echo heard $line; exit 3"]
         ends = kubernetes.stream.stream(
             core.connect_get_namespaced_pod_exec,
@@ -175,9 +175,7 @@ def test_a_program_follows_a_pod_and_speaks_in_it(api: str) -> None:
         client.rest_client.close()
 
 
-def test_a_manager_answers_whom_it_knows_and_as_far_as_he_may(
-    swarm: LocalSwarm, tmp_path: Path
-) -> None:
+def test_the_api_authenticates_and_authorizes_clients(swarm: LocalSwarm, tmp_path: Path) -> None:
     if not KUBECTL:
         pytest.skip("no kubectl here: apt-get install kubernetes-client")
     of_shop = ("reader", "-n", "shop")
@@ -207,9 +205,7 @@ def test_a_manager_answers_whom_it_knows_and_as_far_as_he_may(
     assert "not there any more" in says("get", "pods")[1]
 
 
-def test_a_browser_shows_what_there_is_and_what_a_pod_says(
-    swarm: LocalSwarm, tmp_path: Path
-) -> None:
+def test_the_web_ui_shows_objects_and_pod_logs(swarm: LocalSwarm, tmp_path: Path) -> None:
     says = "trap exit TERM; echo good morning; sleep 600 & wait"
     speaks = ("--command", "--", "sh", "-c", says)
     swarm.must("kubectl", "run", "speaker", "--image=swarmpy/hello:1", *speaks)
@@ -219,12 +215,12 @@ def test_a_browser_shows_what_there_is_and_what_a_pod_says(
     ):
         until(lambda: page.says("speaker"), 20, "the pod is in the table")
         page.click("speaker")
-        until(lambda: page.says("good morning"), 20, "its log is beside that")
+        until(lambda: page.says("good morning"), 20, "its log is shown")
         page.click("Object")
-        until(lambda: page.says("image: swarmpy/hello:1"), 20, "what it is made from")
+        until(lambda: page.says("image: swarmpy/hello:1"), 20, "its spec is shown")
         swarm.must("kubectl", "delete", "pod", "speaker", "--now")
         page.evaluate("document.getElementById('close').click()")
-        until(lambda: not page.says("speaker"), 30, "the table follows")
+        until(lambda: not page.says("speaker"), 30, "the table is updated")
         page.click("Nodes")
         until(lambda: page.says("control-plane"), 20, "nodes")
         page.click("Services")

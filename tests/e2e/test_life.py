@@ -1,4 +1,4 @@
-"""What becomes of containers that are asked for, that die, and that are no longer wanted."""
+"""Container lifecycle on a real engine: creation, failure, replacement and removal."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def ids(swarm: LocalSwarm, service: str) -> set[str]:
 
 
 def has_another(swarm: LocalSwarm, before: set[str]) -> bool:
-    """Tell whether one task of app, and only one, gave its place to another."""
+    """Return whether exactly one task of the service "app" was replaced."""
     now = ids(swarm, "app")
     return len(now) == len(before) == len(now & before) + 1
 
@@ -69,25 +69,25 @@ def reasons(swarm: LocalSwarm, service: str) -> list[str]:
     return [event["reason"] for event in swarm.rows("events", service)]
 
 
-def test_what_is_created_is_in_the_engine_and_what_is_removed_goes_within_its_grace(
+def test_a_removed_container_that_ignores_sigterm_is_killed_after_its_grace_period(
     swarm: LocalSwarm,
 ) -> None:
     create(swarm, "deaf", "--stop-grace-period", f"{GRACE_S:g}s", script=DEAF)
     assert len(containers(swarm)) == 1
     began_s = time.monotonic()
     swarm.must("service", "rm", "deaf")
-    until(lambda: not containers(swarm, ended=True), SOON_S, "it is gone, though it did not listen")
+    until(lambda: not containers(swarm, ended=True), SOON_S, "the container is removed")
     assert GRACE_S <= time.monotonic() - began_s < GRACE_S + 5
 
 
-def test_a_container_that_is_killed_or_removed_is_replaced_by_another_and_that_is_told(
+def test_a_killed_or_removed_container_is_replaced_and_an_event_is_recorded(
     swarm: LocalSwarm,
 ) -> None:
     create(swarm, "app", "--replicas", "3")
     for blow in (("kill",), ("rm", "-f")):
         before = ids(swarm, "app")
         docker(*blow, min(containers(swarm)))
-        until(partial(has_another, swarm, before), SOON_S, "another one runs")
+        until(partial(has_another, swarm, before), SOON_S, "the task is replaced")
         assert len(containers(swarm)) == 3, "never more than three"
     assert reasons(swarm, "app").count("TaskFailed") == 2
 
@@ -97,7 +97,7 @@ def test_a_container_that_fails_its_health_check_is_replaced(swarm: LocalSwarm) 
     create(swarm, "app", *health, "1")
     [before] = ids(swarm, "app")
     swarm.must("task", "exec", before, "rm", "/well")
-    until(partial(has_another, swarm, {before}), SOON_S, "another one runs")
+    until(partial(has_another, swarm, {before}), SOON_S, "the task is replaced")
     assert "TaskFailed" in reasons(swarm, "app")
 
 
@@ -106,7 +106,7 @@ def test_ten_tasks_run_on_one_node(swarm: LocalSwarm) -> None:
     assert [len(node.containers()) for node in swarm.nodes] == [0, 10]
 
 
-def test_the_containers_of_a_pod_are_on_one_node_however_often_it_is_made_anew(
+def test_the_containers_of_a_pod_stay_together_across_updates(
     swarm: LocalSwarm,
 ) -> None:
     file = swarm.root / "pair.yaml"
@@ -119,7 +119,7 @@ def test_the_containers_of_a_pod_are_on_one_node_however_often_it_is_made_anew(
     until(lambda: not containers(swarm, ended=True), SOON_S, "all containers of the pod are gone")
 
 
-def test_every_revision_is_listed_and_can_be_returned_to(swarm: LocalSwarm) -> None:
+def test_every_revision_is_listed_and_can_be_rolled_back_to(swarm: LocalSwarm) -> None:
     create(swarm, "app", "-e", "GENERATION=1", "--update-monitor", "0.1s")
     for generation in ("2", "3"):
         swarm.must("service", "update", "app", "-e", f"GENERATION={generation}")

@@ -1,4 +1,4 @@
-"""What containers hear when they ask for a name, on a real engine."""
+"""DNS service discovery from containers on a real engine."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ networks: {front: {}, back: {}}
 """
 SOON_S = 20.0
 CHANGE_S = 2.0
-"""No answer may be older."""
+"""Maximum time for DNS responses to reflect a change."""
 
 
 @pytest.fixture(scope="module")
@@ -55,13 +55,13 @@ def container(swarm: LocalSwarm, service: str) -> str:
 
 
 def addresses_of(swarm: LocalSwarm, service: str, network: int = 0) -> list[str]:
-    """Return the addresses of its tasks on one of their networks, as managers say."""
+    """Return the service's task addresses on one network, according to the managers."""
     tasks = swarm.tasks(service)
     return sorted(task["addresses"][network]["address"].partition("/")[0] for task in tasks)
 
 
 def asked(client: str, *words: str) -> str:
-    """Return what a command in a container prints, whatever comes of it."""
+    """Run a command in a container and return its output, even if it fails."""
     done = subprocess.run(
         ["docker", "-H", ENGINE, "exec", client, *words],
         capture_output=True,
@@ -73,7 +73,7 @@ def asked(client: str, *words: str) -> str:
 
 
 def looked_up(client: str, name: str) -> list[str]:
-    """Return the addresses that a name has for a container."""
+    """Resolve a name from inside a container and return the addresses."""
     said = asked(client, "nslookup", "-type=a", name)
     return sorted(re.findall(r"^Address(?: \d+)?: *([0-9.]+)$", said, re.MULTILINE))
 
@@ -88,14 +88,16 @@ def looked_up(client: str, name: str) -> list[str]:
         ("tasks.db", "shop_db"),
     ],
 )
-def test_the_tasks_of_a_service_have_a_name(swarm: LocalSwarm, name: str, service: str) -> None:
+def test_the_tasks_name_resolves_to_all_task_addresses(
+    swarm: LocalSwarm, name: str, service: str
+) -> None:
     assert looked_up(container(swarm, "shop_client"), name) == addresses_of(swarm, service)
 
 
 @pytest.mark.parametrize(
     "name", ["web", "web.shop", "shop_web", "site", "web.shop.svc", "web.shop.svc.cluster.local"]
 )
-def test_every_form_of_a_service_s_name_means_it(swarm: LocalSwarm, name: str) -> None:
+def test_every_form_of_a_service_name_resolves(swarm: LocalSwarm, name: str) -> None:
     client = container(swarm, "shop_client")
     assert looked_up(client, name)
     assert "hello from" in asked(client, "timeout", "5", "wget", "-q", "-O", "-", f"http://{name}/")
@@ -104,14 +106,14 @@ def test_every_form_of_a_service_s_name_means_it(swarm: LocalSwarm, name: str) -
 @pytest.mark.parametrize(
     "name", ["db-1", "shop_db-1", "db-1.db", "db-1.db.shop", "db-1.db.shop.svc.cluster.local"]
 )
-def test_a_task_with_a_name_is_found_by_it(swarm: LocalSwarm, name: str) -> None:
+def test_a_stateful_task_resolves_by_its_name(swarm: LocalSwarm, name: str) -> None:
     [task] = [task for task in swarm.tasks("shop_db") if task["name"] == "shop_db-1"]
     own = task["addresses"][0]["address"].partition("/")[0]
     assert looked_up(container(swarm, "shop_client"), name) == [own]
 
 
-def test_an_address_has_a_name(swarm: LocalSwarm) -> None:
-    """The engine answers for those of its own containers; so our server is asked itself."""
+def test_reverse_lookup_returns_the_task_name(swarm: LocalSwarm) -> None:
+    """Queries SwarmPy's server directly, because the engine resolves its own containers."""
     task = swarm.tasks("shop_client")[0]
     address = ipaddress.ip_interface(task["addresses"][0]["address"])
     gateway = str(address.network.broadcast_address - 1)
@@ -119,14 +121,14 @@ def test_an_address_has_a_name(swarm: LocalSwarm) -> None:
     assert f"{str(address.ip).replace('.', '-')}.client.shop.svc.cluster.local" in said
 
 
-def test_a_service_on_another_network_is_not_there(swarm: LocalSwarm) -> None:
+def test_a_service_on_another_network_does_not_resolve(swarm: LocalSwarm) -> None:
     client = container(swarm, "shop_client")
     for name in ("far", "tasks.far", "shop_far", "far.shop.svc.cluster.local"):
         assert looked_up(client, name) == []
     assert looked_up(container(swarm, "shop_db"), "tasks.far") == addresses_of(swarm, "shop_far")
 
 
-def test_a_task_that_ends_is_named_no_more(swarm: LocalSwarm) -> None:
+def test_a_stopped_task_is_removed_from_dns(swarm: LocalSwarm) -> None:
     client = container(swarm, "shop_client")
     before = set(looked_up(client, "tasks.web"))
     task = swarm.tasks("shop_web")[0]
@@ -137,35 +139,37 @@ def test_a_task_that_ends_is_named_no_more(swarm: LocalSwarm) -> None:
     while gone in looked_up(client, "tasks.web"):
         assert time.monotonic() < ended + CHANGE_S
     assert set(looked_up(client, "tasks.web")) >= before - {gone}
-    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "its replacement has a name")
+    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "its replacement is in DNS")
 
 
-def test_names_follow_the_number_of_tasks(swarm: LocalSwarm) -> None:
+def test_dns_follows_scaling(swarm: LocalSwarm) -> None:
     client = container(swarm, "shop_client")
     for replicas in (5, 2, 3):
         swarm.must("service", "scale", f"shop_web={replicas}", "--timeout", "60s")
         until(
             lambda wanted=replicas: len(looked_up(client, "tasks.web")) == wanted,  # type: ignore[misc]
             SOON_S,
-            f"{replicas} have a name",
+            f"{replicas} tasks are in DNS",
         )
         assert looked_up(client, "tasks.web") == addresses_of(swarm, "shop_web")
 
 
-def test_names_outlive_managers_and_a_task_s_own_name_every_daemon(swarm: LocalSwarm) -> None:
+def test_dns_works_without_managers_and_stateful_names_work_without_any_daemon(
+    swarm: LocalSwarm,
+) -> None:
     client, before = container(swarm, "shop_client"), addresses_of(swarm, "shop_web")
     [own] = [task for task in swarm.tasks("shop_db") if task["name"] == "shop_db-0"]
     victims = [
         task for task in swarm.tasks("shop_web") if task["node_id"] != swarm.nodes[0].node_id
     ]
     swarm.kill(1)
-    until(lambda: looked_up(client, "tasks.web") == before, CHANGE_S, "another node answers")
+    until(lambda: looked_up(client, "tasks.web") == before, CHANGE_S, "another node responds")
     gone = victims[0]["addresses"][0]["address"].partition("/")[0]
     docker("kill", *docker("ps", "-q", "--filter", f"label=swarmpy.task={victims[0]['id']}"))
-    until(lambda: gone not in looked_up(client, "tasks.web"), CHANGE_S, "who ended is not named")
+    until(lambda: gone not in looked_up(client, "tasks.web"), CHANGE_S, "the task is not in DNS")
     swarm.kill(2, 3)
     assert looked_up(client, "db-0") == [own["addresses"][0]["address"].partition("/")[0]]
     assert looked_up(client, "web") == []
     for number in (1, 2, 3):
         swarm.start(number)
-    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "names are back")
+    until(lambda: len(looked_up(client, "tasks.web")) == 3, SOON_S, "DNS works again")

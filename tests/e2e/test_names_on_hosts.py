@@ -1,4 +1,4 @@
-"""On a host of its own, where the kernel carries it, a service's name means its one address."""
+"""With the nftables data plane, a service name resolves to the service's VIP."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def cluster(
 
 
 def asked(host: Host, *words: str) -> str:
-    """Return what a command in the container of `client` prints, also when it fails."""
+    """Run a command in the `client` container and return its output, even if it fails."""
     [client] = host.docker("ps", "-q", "--filter", "label=swarmpy.service=shop_client").split()
     return host.docker("exec", client, *words, check=False)
 
@@ -59,7 +59,7 @@ def addresses(cluster: Cluster, host: Host, service: str) -> list[str]:
     return sorted(task["addresses"][0]["address"].partition("/")[0] for task in tasks)
 
 
-def test_a_name_means_one_address_that_leads_to_every_task(cluster: Cluster) -> None:
+def test_a_service_name_resolves_to_a_vip_that_reaches_every_task(cluster: Cluster) -> None:
     [host] = cluster.hosts
     [address] = looked_up(host, "web")
     assert address not in addresses(cluster, host, "shop_web")
@@ -68,16 +68,16 @@ def test_a_name_means_one_address_that_leads_to_every_task(cluster: Cluster) -> 
     assert len(set(asked(host, "sh", "-c", fetch).splitlines())) == 3
 
 
-def test_where_it_is_asked_for_a_name_means_the_tasks(cluster: Cluster) -> None:
+def test_a_dnsrr_service_name_resolves_to_its_tasks(cluster: Cluster) -> None:
     [host] = cluster.hosts
     assert looked_up(host, "each") == addresses(cluster, host, "shop_each")
 
 
-def test_the_address_goes_on_without_the_daemon(cluster: Cluster) -> None:
+def test_the_vip_works_without_the_daemon(cluster: Cluster) -> None:
     [host] = cluster.hosts
     [address] = looked_up(host, "web")
     cluster.kill_node(host)
     fetch = f"for i in $(seq 10); do timeout 5 wget -q -O - http://{address}/; done"
     assert len(asked(host, "sh", "-c", fetch).splitlines()) == 10
     cluster.start_node(host)
-    until(lambda: looked_up(host, "web") == [address], 20, "its name is back")
+    until(lambda: looked_up(host, "web") == [address], 20, "the name resolves again")

@@ -72,7 +72,7 @@ class Database:
         }
 
     def query(self, sql):
-        """Return the output lines; None unless exactly one container runs and it answers."""
+        """Return the output lines, or None unless exactly one container runs and responds."""
         addresses = list(self.containers().values())
         if len(addresses) != 1:
             return None
@@ -131,7 +131,7 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
     (tmp_path / "stack.yml").write_text(STACK.format(uid=UID))
     cluster.swarmpy(manager, "stack", "deploy", "-c", str(tmp_path / "stack.yml"), "pg")
     create = "create table if not exists rows (id uuid primary key)"
-    until(lambda: database.query(create) is not None, PATIENCE_S, "the database answers")
+    until(lambda: database.query(create) is not None, PATIENCE_S, "the database responds")
 
     def wanted():
         tasks = cluster.json(manager, "service", "ps", "pg_db")
@@ -161,7 +161,7 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
 
     committed = database.committed()
     stored = database.query("select id from rows")
-    assert stored is not None, "the database answers"
+    assert stored is not None, "the database responds"
     lost = committed - set(stored)
     print(f"{len(committed)} rows committed by {len(database.runs)} containers, {len(lost)} lost")
     assert len(lost) == 0

@@ -1,4 +1,4 @@
-"""The story of networks that reach over three hosts, told in order."""
+"""Overlay networks across three hosts. The tests run in order."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ networks:
 
 @pytest.fixture(scope="module")
 def cluster(make_hosts: Callable[[int], list[Host]]) -> Cluster:
-    """Three hosts, the first one a manager, that drop what they do not have to forward."""
+    """One manager and two workers, on hosts that drop forwarded traffic by default."""
     cluster = Cluster(make_hosts(3))
     for host in cluster.hosts:
         host.exec("iptables", "-P", "FORWARD", "DROP")
@@ -62,7 +62,7 @@ class Ends:
             node_of[row["node_id"]]: row["addresses"][0]["address"].partition("/")[0]
             for row in tasks
         }
-        """By the address of the host."""
+        """Container address by host address."""
 
     def run(self, host: Host, *argv: str) -> str:
         """Run a command in the container of this service on a host; "" when it fails."""
@@ -70,16 +70,16 @@ class Ends:
         return host.docker("exec", ids[0], *argv, check=False)
 
     def reaches(self, host: Host, address: str, size: int = 56) -> bool:
-        """Say whether an answer to a ping comes within a second."""
+        """Return whether a ping gets a reply within a second."""
         said = self.run(host, "ping", "-c", "1", "-W", "1", "-s", str(size), address)
         return "1 packets received" in said
 
     def answers(self, host: Host, name: str) -> bool:
-        """Say whether the page of the container with this name, or address, comes to a host's."""
+        """Return whether the container on `host` can fetch a page from this name or address."""
         return "hello from" in self.run(host, "wget", "-q", "-O", "-", f"http://{name}/")
 
     def which_answer(self, host: Host, *addresses: str) -> set[str]:
-        """Return who answers a ping within a second."""
+        """Return the addresses that reply to a ping within a second."""
         pings = [f"{{ ping -c 1 -W 1 {one} >/dev/null && echo {one}; }} &" for one in addresses]
         return set(self.run(host, "sh", "-c", " ".join([*pings, "wait"])).split())
 
@@ -99,7 +99,7 @@ def overlay_state(host: Host) -> list[str]:
     ]
     pids = test_hosts.run("ip", "netns", "pids", host.namespace).split()
     commands = [test_hosts.run("ps", "-o", "args=", "-p", pid, check=False) for pid in pids]
-    said = [line for line in said if TUNNEL not in line]  # of published ports: a node always has it
+    said = [line for line in said if TUNNEL not in line]  # the published-port tunnel always exists
     return [
         *(line for line in commands if "dataplane.wireguard" in line),
         *(line for line in said if "swb" in line or "swx" in line or "swarmpy" in line),
@@ -120,13 +120,13 @@ def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, servic
     for one, other in pairs(cluster):
         address = ends.address[other.address]
         assert ends.reaches(one, address), f"{one.name} does not reach {other.name}"
-        assert ends.reaches(one, address, size=4000), "packets in pieces do not arrive"
+        assert ends.reaches(one, address, size=4000), "fragmented packets do not arrive"
         assert ends.answers(one, address)
         name = f"{address.replace('.', '-')}.{service.removeprefix('lan_')}"
         until(partial(ends.answers, one, name), 10, f"{one.name} finds {other.name} by {name}")
 
 
-def test_their_packets_are_as_large_as_the_way_allows(cluster: Cluster) -> None:
+def test_the_mtu_accounts_for_the_tunnel_overhead(cluster: Cluster) -> None:
     for service, mtu in (("lan_web", 1390), ("lan_db", 1450), ("lan_inner", 1300)):
         said = Ends(cluster, service).run(cluster.hosts[0], "ip", "link", "show", "eth0")
         assert f"mtu {mtu}" in said
@@ -139,11 +139,11 @@ def test_a_container_reaches_only_networks_that_it_joined(cluster: Cluster) -> N
         assert one.which_answer(host, *one.address.values()) == set(one.address.values())
         assert one.which_answer(host, *other.address.values()) == set()
     outside = cluster.hosts[1].address
-    assert web.reaches(host, outside), "a network leads out"
+    assert web.reaches(host, outside), "a normal network allows egress"
     assert not inner.reaches(host, outside), "an internal one does not"
 
 
-def test_a_container_that_is_no_task_joins_a_network_that_is_attachable(cluster: Cluster) -> None:
+def test_a_standalone_container_can_join_an_attachable_network(cluster: Cluster) -> None:
     first, second, _ = cluster.hosts
     attach = partial(cluster.swarmpy, first, "network", "attach")
     assert "for tasks alone" in attach("lan_back", "guest", check=False).stderr
@@ -165,11 +165,11 @@ def test_nothing_is_flooded_to_other_hosts(cluster: Cluster) -> None:
     subnet = ends.address[host.address].rpartition(".")[0]
     before = _packets(host, "tx")
     assert not ends.which_answer(host, *(f"{subnet}.{last}" for last in range(200, 210)))
-    assert _packets(host, "tx") == before, "nobody is asked for addresses that nobody has"
+    assert _packets(host, "tx") == before, "no packets for unassigned addresses"
 
 
 def _packets(host: Host, way: str) -> dict[str, int]:
-    """Return how many came in ("rx") or went out ("tx") by the VXLAN device of each overlay."""
+    """Return the received ("rx") or sent ("tx") packet count of each overlay's VXLAN device."""
     links = json.loads(host.exec("ip", "-j", "-s", "link", "show", "type", "vxlan"))
     return {
         link["ifname"]: int(link["stats64"][way]["packets"])
@@ -178,7 +178,7 @@ def _packets(host: Host, way: str) -> dict[str, int]:
     }
 
 
-def test_top_names_who_talks(cluster: Cluster) -> None:
+def test_net_top_lists_the_busiest_tasks(cluster: Cluster) -> None:
     first, second, _ = cluster.hosts
     db = Ends(cluster, "lan_db")
     db.run(
@@ -191,7 +191,7 @@ def test_top_names_who_talks(cluster: Cluster) -> None:
     assert all(row[0].startswith("lan_db") for row in busy), rows
 
 
-def test_nobody_between_hosts_reads_or_injects_unless_that_is_asked_for(cluster: Cluster) -> None:
+def test_encryption_prevents_eavesdropping_and_injection_unless_disabled(cluster: Cluster) -> None:
     one, other, _ = cluster.hosts
     for service, is_encrypted in (("lan_web", True), ("lan_db", False)):
         ends = Ends(cluster, service)
@@ -211,7 +211,7 @@ def _vxlan_ids(host: Host) -> list[int]:
     return [int(name.removeprefix("swx")) for name in _packets(host, "rx")]
 
 
-def test_traffic_goes_on_while_agents_are_dead(cluster: Cluster) -> None:
+def test_traffic_continues_while_an_agent_is_down(cluster: Cluster) -> None:
     ends = Ends(cluster, "lan_web")
     one, other, _ = cluster.hosts
     cluster.kill_node(other)
@@ -224,11 +224,11 @@ def test_traffic_goes_on_while_agents_are_dead(cluster: Cluster) -> None:
     assert ends.reaches(other, ends.address[one.address])
     cluster.start_node(other)
     until(lambda: cluster.all_ready(one), 30, "the node is back")
-    assert Ends(cluster, "lan_web").address == ends.address, "what runs on every node stayed"
+    assert Ends(cluster, "lan_web").address == ends.address, "global tasks were kept"
     assert ends.reaches(one, ends.address[other.address])
 
 
-def test_what_somebody_removed_is_mended(cluster: Cluster) -> None:
+def test_deleted_vxlan_devices_are_recreated(cluster: Cluster) -> None:
     ends = Ends(cluster, "lan_web")
     one, other, _ = cluster.hosts
     links = json.loads(one.exec("ip", "-j", "link", "show", "type", "vxlan"))

@@ -1,4 +1,4 @@
-"""Pods on a real engine, by the commands that people type."""
+"""Pods on a real engine, through the CLI. A test name's last word is its stack name."""
 
 from __future__ import annotations
 
@@ -114,11 +114,11 @@ def main(found: Any) -> Any:
 
 
 def served(node: LocalNode, port: int) -> bool:
-    """Tell whether the published port answers with a page of the task's."""
+    """Return whether the published port serves the task's page."""
     return node.get(port) == "hello\n"
 
 
-def test_containers_share_localhost_and_a_volume_on_one_node_in_sharing(
+def test_containers_on_one_node_support_localhost_and_volume_sharing(
     swarm: LocalSwarm, stack: str
 ) -> None:
     port = 18431
@@ -155,7 +155,7 @@ def test_containers_share_localhost_and_a_volume_on_one_node_in_sharing(
     assert "nobody" in logged.stderr
 
 
-def test_liveness_restarts_in_place_and_readiness_gates_the_port_in_tended(
+def test_readiness_gates_traffic_and_liveness_restarts_in_place_with_probes(
     swarm: LocalSwarm, stack: str
 ) -> None:
     port = 18432
@@ -163,11 +163,11 @@ def test_liveness_restarts_in_place_and_readiness_gates_the_port_in_tended(
     (task,) = swarm.tasks(f"{stack}_web")
     address = swarm.nodes[0]
 
-    until(lambda: served(address, port), SOON_S, "it answers")
+    until(lambda: served(address, port), SOON_S, "it responds")
     swarm.must("task", "exec", task["id"], "rm", "/ready")
-    until(lambda: status(swarm, stack).get("unready"), SOON_S, "it is told to be unready")
-    until(lambda: not served(address, port), SOON_S, "nobody is sent to it")
-    assert swarm.must("task", "exec", task["id"], "echo", "up") == "up\n", "nothing was ended"
+    until(lambda: status(swarm, stack).get("unready"), SOON_S, "it is reported as not ready")
+    until(lambda: not served(address, port), SOON_S, "it gets no traffic")
+    assert swarm.must("task", "exec", task["id"], "echo", "up") == "up\n", "it is still running"
     swarm.must("task", "exec", task["id"], "touch", "/ready")
     until(lambda: served(address, port), SOON_S, "it is in the routes again")
 
@@ -182,7 +182,7 @@ def test_liveness_restarts_in_place_and_readiness_gates_the_port_in_tended(
     assert {"ContainerUnhealthy", "ContainerRestarted"} <= reasons
 
 
-def test_a_crash_loop_says_so_in_crashing(swarm: LocalSwarm, stack: str) -> None:
+def test_crash_loop_backoff_is_reported_while_crashing(swarm: LocalSwarm, stack: str) -> None:
     deploy(swarm, stack, CRASHING, "--detach")
     words = "CrashLoopBackOff: back-off 10 s restarting web, last ended with exit code 3"
     until(lambda: words in str(status(swarm, stack)), SOON_S, "its back-off is told")

@@ -1,4 +1,4 @@
-"""Pods without an engine: probes find the port that a process was given."""
+"""Pods on the process runtime: probes use the port that was assigned to the process."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ services:
 SOON_S = 30
 
 
-def test_a_pod_of_processes_is_ready_and_tended_in_place(swarm: LoopbackSwarm) -> None:
+def test_a_pod_of_processes_becomes_ready_and_restarts_in_place(swarm: LoopbackSwarm) -> None:
     swarm.init(1)
     file = swarm.root / "pod.yaml"
     file.write_text(POD.format(python=sys.executable))

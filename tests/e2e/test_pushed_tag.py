@@ -26,7 +26,7 @@ services:
 
 @contextlib.contextmanager
 def registry(directory):
-    """Run a registry; give its address and its process."""
+    """Run a registry and yield its address and process."""
     if shutil.which("docker-registry") is None:
         pytest.skip("docker-registry is not installed: run scripts/test as root")
     with socket.create_server(("127.0.0.1", 0)) as probe:

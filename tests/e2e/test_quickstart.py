@@ -1,4 +1,4 @@
-"""`scripts/quickstart --once` does it all within a minute and leaves nothing behind."""
+"""`scripts/quickstart --once` finishes within a minute and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.local_swarm import ENGINE, docker, require_engine
+from tests.e2e.paths import REPO_ROOT
 
-QUICKSTART = Path(__file__).parents[2] / "scripts" / "quickstart"
+QUICKSTART = REPO_ROOT / "scripts" / "quickstart"
 NO_ENGINE = "unix:///nowhere/docker.sock"
 READY_S = 60.0
 STOP_S = 30.0
@@ -31,7 +32,7 @@ def quickstart(engine: str, *argv: str) -> subprocess.Popen[str]:
 
 
 def end_of(process: subprocess.Popen[str], timeout_s: float) -> str:
-    """Return what it printed; it must end well."""
+    """Wait for the process, assert that it succeeded, and return its output."""
     printed, _ = process.communicate(timeout=timeout_s)
     assert process.returncode == 0, printed
     return printed
@@ -65,7 +66,7 @@ def processes_that_name(text: str) -> list[str]:
 
 
 @pytest.mark.engine
-def test_hello_runs_in_containers_where_there_is_an_engine() -> None:
+def test_hello_runs_in_containers_with_an_engine() -> None:
     require_engine()
     before = docker("ps", "-aq")
     printed = end_of(quickstart(ENGINE, "--once"), READY_S + STOP_S)
@@ -74,14 +75,14 @@ def test_hello_runs_in_containers_where_there_is_an_engine() -> None:
     assert docker("ps", "-aq") == before
 
 
-def test_hello_process_runs_as_processes_where_there_is_no_engine() -> None:
+def test_hello_process_runs_as_processes_without_an_engine() -> None:
     printed = end_of(quickstart(NO_ENGINE, "--once"), READY_S + STOP_S)
     assert_it_worked(printed, "process")
     assert_nothing_stays(printed)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "terminate"])
-def test_a_signal_takes_it_all_down(number: signal.Signals) -> None:
+def test_a_signal_shuts_everything_down(number: signal.Signals) -> None:
     printed = ""
     deadline = time.monotonic() + READY_S
     with quickstart(NO_ENGINE) as process:

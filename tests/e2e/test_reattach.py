@@ -1,4 +1,4 @@
-"""Pinned and slot volumes keep their data when their machine gets a new node id."""
+"""Pinned and slot volumes keep their data when their host gets a new node id."""
 
 from __future__ import annotations
 

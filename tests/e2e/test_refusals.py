@@ -1,6 +1,4 @@
-"""Whatever is wrong is said in one clear message, with the documented exit code, and nothing is
-half applied.
-"""
+"""Each failure produces one clear error with the documented exit code, and no partial change."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ pytestmark = pytest.mark.engine
 NOWHERE = "unix:///nowhere/docker.sock"
 SMALL_DISK_BYTES = 48 << 20
 OUTSIDER = 9
-"""The number of a node that shall not come into being."""
+"""The number of a node whose join must fail."""
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +38,7 @@ def swarm() -> Iterator[LocalSwarm]:
 def small_disk() -> Iterator[Path]:
     """A file system of a few megabytes."""
     if os.geteuid() != 0:
-        pytest.skip("a file system of its own needs root: run scripts/test as root")
+        pytest.skip("mounting a tmpfs needs root: run scripts/test as root")
     root = Path(tempfile.mkdtemp(prefix="swarmpy-small-"))
     size = f"size={SMALL_DISK_BYTES}"
     subprocess.run(["mount", "-t", "tmpfs", "-o", size, "tmpfs", str(root)], check=True)
@@ -52,7 +50,7 @@ def small_disk() -> Iterator[Path]:
 
 
 def fill(root: Path) -> Path:
-    """Leave no byte free on a file system; return the file that takes the room."""
+    """Fill a file system completely and return the filler file."""
     path = root / "ballast"
     with path.open("wb", buffering=0) as file:
         for size in (1 << 16, 1 << 12, 1):
@@ -65,7 +63,7 @@ def fill(root: Path) -> Path:
 
 
 def assert_refused(done: Done, exit_code: int, *parts: str) -> None:
-    """It ended so, with one error, a hint, all these words, and no traceback."""
+    """Assert the exit code, and an error with a hint, all of `parts`, and no traceback."""
     assert done.returncode == exit_code, done.stdout + done.stderr
     assert done.stderr.startswith("error: "), done.stderr
     assert "\nhint: " in done.stderr
@@ -74,12 +72,12 @@ def assert_refused(done: Done, exit_code: int, *parts: str) -> None:
         assert part in done.stderr
 
 
-# --- what a stack says
+# --- invalid stacks
 
 
 @dataclass(frozen=True, slots=True)
 class Bad:
-    """A stack that is refused before anything is done."""
+    """A stack that must be rejected before any change is made."""
 
     name: str
     text: str
@@ -141,7 +139,9 @@ def holder(swarm: LocalSwarm) -> None:
 
 @pytest.mark.parametrize("bad", BAD_STACKS, ids=lambda bad: bad.name)
 @pytest.mark.usefixtures("holder")
-def test_a_bad_stack_is_refused_whole(swarm: LocalSwarm, bad: Bad, tmp_path: Path) -> None:
+def test_an_invalid_stack_is_rejected_without_changes(
+    swarm: LocalSwarm, bad: Bad, tmp_path: Path
+) -> None:
     file = tmp_path / "bad.yaml"
     file.write_text(bad.text)
     before = swarm.objects()
@@ -150,14 +150,14 @@ def test_a_bad_stack_is_refused_whole(swarm: LocalSwarm, bad: Bad, tmp_path: Pat
     assert swarm.objects() == before
 
 
-# --- what cannot run
+# --- services that cannot run
 
 
 def create(swarm: LocalSwarm, name: str, image: str, *argv: str) -> Done:
     return swarm.run("service", "create", image, "--name", name, *argv)
 
 
-def test_an_image_that_is_nowhere_is_named(swarm: LocalSwarm) -> None:
+def test_a_missing_image_is_reported(swarm: LocalSwarm) -> None:
     done = create(swarm, "lost", "nobody/has-this:1")
     assert_refused(done, 4, "no image nobody/has-this:1 here, and it cannot be pulled")
     swarm.must("service", "rm", "lost")
@@ -175,7 +175,7 @@ def test_a_constraint_that_no_node_meets_is_explained_for_each_node(swarm: Local
     swarm.must("service", "rm", "picky")
 
 
-def test_a_port_that_a_host_uses_itself_is_named_with_the_host(swarm: LocalSwarm) -> None:
+def test_a_port_in_use_on_a_host_is_reported_with_the_node(swarm: LocalSwarm) -> None:
     with socket.socket() as other:
         other.bind((swarm.nodes[1].address, 8092))
         other.listen()
@@ -184,7 +184,7 @@ def test_a_port_that_a_host_uses_itself_is_named_with_the_host(swarm: LocalSwarm
         until(
             lambda: "port 8092/tcp does not answer on n2" in swarm.must("why", "shadowed"),
             10,
-            "the reason is told",
+            "the reason is reported",
         )
         assert "hello" in swarm.nodes[0].get(8092)
         assert "port 8092/tcp does not answer here" in swarm.must("events")
@@ -193,12 +193,12 @@ def test_a_port_that_a_host_uses_itself_is_named_with_the_host(swarm: LocalSwarm
     swarm.must("service", "rm", "shadowed")
 
 
-# --- who may not come in
+# --- rejected joins
 
 
 @pytest.fixture
 def outside(swarm: LocalSwarm) -> Iterator[Path]:
-    """The state directory of a node that shall not come into being."""
+    """The state directory of a node whose join must fail."""
     before = swarm.objects()["nodes"]
     state_dir = swarm.dir(OUTSIDER)
     yield state_dir
@@ -218,7 +218,7 @@ def new_token(swarm: LocalSwarm, *argv: str) -> str:
 
 def test_an_expired_token_is_refused(swarm: LocalSwarm, outside: Path) -> None:
     token = new_token(swarm, "--ttl", "1s")
-    until(lambda: "expired" in swarm.must("token", "ls"), 10, "it is good no more")
+    until(lambda: "expired" in swarm.must("token", "ls"), 10, "the token expires")
     done = join(swarm, token, outside)
     assert_refused(done, 1, "this join token expired", "swarmpy token create")
 
@@ -229,7 +229,7 @@ def test_a_revoked_token_is_refused(swarm: LocalSwarm, outside: Path) -> None:
     assert_refused(join(swarm, token, outside), 1, "unknown or was revoked")
 
 
-def test_a_token_of_another_authority_is_refused_and_its_secret_is_not_shown(
+def test_a_token_for_another_ca_is_refused_and_its_secret_is_not_shown(
     swarm: LocalSwarm, outside: Path
 ) -> None:
     token = parse(new_token(swarm))
@@ -242,7 +242,7 @@ def test_a_token_of_another_authority_is_refused_and_its_secret_is_not_shown(
     assert shown not in swarm.log_tail(1)
 
 
-def test_a_machine_whose_clock_is_far_off_is_refused(
+def test_a_host_with_large_clock_skew_is_refused(
     swarm: LocalSwarm, outside: Path, tmp_path: Path
 ) -> None:
     late = "import time\nnow = time.time\ntime.time = lambda: now() + 3600\n"
@@ -251,10 +251,10 @@ def test_a_machine_whose_clock_is_far_off_is_refused(
     assert_refused(done, 1, "clock", "3600 s ahead")
 
 
-# --- what a machine lacks
+# --- host problems
 
 
-def test_a_machine_without_docker_says_so_and_stays_as_it_was(tmp_path: Path) -> None:
+def test_init_without_docker_fails_and_leaves_no_state(tmp_path: Path) -> None:
     state_dir = tmp_path / "node"
     done = swarmpy(
         "init", "--state-dir", str(state_dir), "--advertise-addr", "127.0.74.1",
@@ -264,7 +264,7 @@ def test_a_machine_without_docker_says_so_and_stays_as_it_was(tmp_path: Path) ->
     assert not state_dir.exists()
 
 
-def test_a_directory_with_something_in_it_is_left_alone(tmp_path: Path) -> None:
+def test_init_refuses_a_non_empty_state_directory(tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").write_text("42")
     done = swarmpy(
         "init", "--state-dir", str(tmp_path), "--advertise-addr", "127.0.74.4",
@@ -282,7 +282,7 @@ def test_a_second_init_changes_nothing(swarm: LocalSwarm) -> None:
     assert swarm.objects() == before
 
 
-def test_a_port_of_the_node_s_own_that_is_taken_is_named(tmp_path: Path) -> None:
+def test_init_reports_a_cluster_port_that_is_in_use(tmp_path: Path) -> None:
     with socket.socket() as other:
         other.bind(("127.0.74.2", 2377))
         other.listen()
@@ -294,7 +294,7 @@ def test_a_port_of_the_node_s_own_that_is_taken_is_named(tmp_path: Path) -> None
     assert not (tmp_path / "node").exists()
 
 
-def test_nobody_answers_where_there_is_no_daemon(tmp_path: Path) -> None:
+def test_a_command_without_a_daemon_reports_the_socket_path(tmp_path: Path) -> None:
     nobody = {"SWARMPY_HOST": f"unix://{tmp_path}/swarmpy.sock"}
     assert_refused(swarmpy("node", "ls", environment=nobody), 1, "swarmpy.sock")
 

@@ -1,4 +1,4 @@
-"""Names and data of a stateful service outlive its containers, its nodes' absence and itself."""
+"""A stateful service keeps its task names and data across restarts, drains and redeployment."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def swarm() -> Iterator[LocalSwarm]:
 
 
 def engine_volumes(swarm: LocalSwarm) -> list[str]:
-    """Return the names of the volumes that the nodes of this swarm have made."""
+    """Return the names of the engine volumes that this swarm's nodes created."""
     mine = [f"label=swarmpy.node={node.node_id}" for node in swarm.nodes]
     return [name for one in mine for name in docker("volume", "ls", "-q", "--filter", one)]
 
@@ -39,7 +39,7 @@ def deploy(swarm: LocalSwarm) -> None:
 
 
 def running(swarm: LocalSwarm) -> dict[str, Any]:
-    """Return name -> task of all that run."""
+    """Return the running tasks by name."""
     return {task["name"]: task for task in swarm.tasks("stateful_db")}
 
 
@@ -89,7 +89,7 @@ def test_stateful_names_and_data_outlive_containers_and_the_whole_stack(swarm: L
     ]
 
 
-def test_draining_warns_of_data_that_cannot_move_and_its_task_waits(swarm: LocalSwarm) -> None:
+def test_drain_warns_about_local_volumes_and_the_task_waits_for_its_node(swarm: LocalSwarm) -> None:
     deploy(swarm)
     task = running(swarm)["stateful_db-1"]
     node = next(one.name for one in swarm.nodes if one.node_id == task["node_id"])
@@ -107,7 +107,7 @@ def test_draining_warns_of_data_that_cannot_move_and_its_task_waits(swarm: Local
     assert running(swarm)["stateful_db-1"]["node_id"] == task["node_id"]
 
 
-def test_a_volume_in_use_is_not_removed_and_one_of_nobody_goes_from_the_engine(
+def test_only_an_unused_volume_can_be_removed_from_the_engine(
     swarm: LocalSwarm,
 ) -> None:
     deploy(swarm)
@@ -116,17 +116,17 @@ def test_a_volume_in_use_is_not_removed_and_one_of_nobody_goes_from_the_engine(
     assert refused.returncode != 0
     assert "is used by stateful_db" in refused.stderr
     swarm.must("service", "scale", "stateful_db=2", "--timeout", "60s")
-    assert name in swarm.must("volume", "ls"), "scaling away keeps the data"
-    until(lambda: not swarm.run("volume", "rm", name).returncode, SOON_S, "nobody uses it any more")
+    assert name in swarm.must("volume", "ls"), "scaling down keeps the data"
+    until(lambda: not swarm.run("volume", "rm", name).returncode, SOON_S, "the volume is unused")
     until(
         lambda: not [one for one in engine_volumes(swarm) if one.startswith(f"{name}.")],
         SOON_S,
-        "the engine has it no more",
+        "the engine volume is removed",
     )
     assert name not in swarm.must("volume", "ls")
 
 
-def test_names_start_in_order_and_an_update_goes_from_the_last_to_the_first(
+def test_an_update_replaces_tasks_from_the_highest_ordinal_to_the_lowest(
     swarm: LocalSwarm,
 ) -> None:
     deploy(swarm)

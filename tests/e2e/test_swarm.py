@@ -1,4 +1,4 @@
-"""The story of one swarm, told in order: five hosts, and what happens to them."""
+"""The lifecycle of a five-host swarm: setup, updates and failures. The tests run in order."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def cluster(hosts: list[Host]) -> Cluster:
 
 
 def containers(host: Host) -> dict[str, str]:
-    """Return container id -> when it was started, for all that run on a host."""
+    """Return container id -> start time for the containers running on a host."""
     ids = host.docker("ps", "-q", "--no-trunc").split()
     if not ids:
         return {}
@@ -28,7 +28,7 @@ def containers(host: Host) -> dict[str, str]:
 
 
 def agent_on(host: Host) -> str:
-    """Return the id of the container that a host has of the global service `agent`."""
+    """Return the id of the host's container of the global service `agent`."""
     return host.docker("ps", "-q", "--filter", "label=swarmpy.service=agent")
 
 
@@ -36,7 +36,7 @@ def pages(cluster: Cluster, host: Host, port: int, times: int = 30) -> set[str]:
     return {cluster.get(host, port) for _ in range(times)}
 
 
-def test_a_swarm_of_five_is_made_with_one_command_a_host(cluster: Cluster) -> None:
+def test_a_five_node_swarm_is_created_with_one_command_per_host(cluster: Cluster) -> None:
     h1, h2, h3, h4, h5 = cluster.hosts
     cluster.init(h1)
     for host in (h2, h3):
@@ -57,7 +57,7 @@ def test_init_a_second_time_changes_nothing(cluster: Cluster) -> None:
     assert "is in a swarm already" in done.stderr
 
 
-def test_a_stack_answers_on_every_host_from_every_replica(cluster: Cluster) -> None:
+def test_every_host_routes_to_every_replica(cluster: Cluster) -> None:
     cluster.deploy(cluster.hosts[1], "hello.yaml", "hello")
     for host in cluster.hosts:
         found = pages(cluster, host, 8080)
@@ -65,7 +65,7 @@ def test_a_stack_answers_on_every_host_from_every_replica(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize("replicas", [10, 2])
-def test_scaling_is_what_was_asked_for(cluster: Cluster, replicas: int) -> None:
+def test_scaling_reaches_the_requested_replica_count(cluster: Cluster, replicas: int) -> None:
     cluster.swarmpy(cluster.hosts[0], "service", "scale", f"hello_web={replicas}")
     assert len(cluster.running_on(cluster.hosts[0], "hello_web")) == replicas
     running = sum(len(containers(host)) for host in cluster.hosts)
@@ -131,12 +131,12 @@ def tasks_of_a_node_whose_engine_died_run_elsewhere(
     until(
         lambda: len([on for on in cluster.running_on(first, "hello_web") if on not in away]) == 6,
         25,
-        f"what ran there runs elsewhere: {before}",
+        f"its tasks are rescheduled: {before}",
     )
     assert cluster.node_states(first)[node.address] == "down"
 
 
-def test_a_host_that_was_cut_off_for_30_s_answers_2_s_after(cluster: Cluster) -> None:
+def test_a_host_serves_within_2_s_after_a_30_s_partition(cluster: Cluster) -> None:
     victim, *others = reversed(cluster.hosts)
     victim.unplug()
     plugged_at = time.monotonic() + 30
@@ -159,11 +159,11 @@ def test_a_host_that_was_cut_off_for_30_s_answers_2_s_after(cluster: Cluster) ->
             + len(cluster.running_on(cluster.hosts[0], "shop_web"))
         ),
         30,
-        "nothing runs that nobody wants",
+        "no extra containers are running",
     )
 
 
-def test_writes_go_on_within_5_s_of_the_leader_s_death(cluster: Cluster) -> None:
+def test_writes_resume_within_5_s_after_the_leader_dies(cluster: Cluster) -> None:
     leader = cluster.leader(cluster.hosts[0])
     other = next(host for host in cluster.hosts[:3] if host is not leader)
     before = {host.name: containers(host) for host in cluster.hosts}
@@ -181,10 +181,10 @@ def test_writes_go_on_within_5_s_of_the_leader_s_death(cluster: Cluster) -> None
     print(f"writes were accepted {took_s:.1f} s after the leader was killed")
     assert {host.name: containers(host) for host in cluster.hosts} == before
     cluster.start_node(leader)
-    until(lambda: cluster.all_ready(leader), 30, "the manager is back, and says so itself")
+    until(lambda: cluster.all_ready(leader), 30, "the manager reports all nodes ready")
 
 
-def test_what_was_acknowledged_survives_the_death_of_all_managers(cluster: Cluster) -> None:
+def test_acknowledged_writes_survive_a_crash_of_all_managers(cluster: Cluster) -> None:
     managers = cluster.hosts[:3]
     names = [f"kept-{number}" for number in range(20)]
     for name in names:
@@ -207,7 +207,7 @@ def test_what_was_acknowledged_survives_the_death_of_all_managers(cluster: Clust
     assert {host.name: containers(host) for host in cluster.hosts} == before
 
 
-def test_an_agent_that_starts_again_finds_its_containers(cluster: Cluster) -> None:
+def test_a_restarted_agent_adopts_its_containers(cluster: Cluster) -> None:
     first = cluster.hosts[0]
     cluster.swarmpy(
         first, "service", "create", "swarmpy/hello:1", "--name", "agent", "--mode", "global"
@@ -217,18 +217,18 @@ def test_an_agent_that_starts_again_finds_its_containers(cluster: Cluster) -> No
     cluster.kill_node(host)
     until(
         lambda: cluster.node_states(cluster.hosts[0]).get(host.address) == "down",
-        45,  # a leader that is new waits 30 s for agents that have not found it yet
+        45,  # a new leader gives agents 30 s to reconnect
         "the managers notice that the agent is gone",
     )
     cluster.start_node(host)
     until(lambda: cluster.all_ready(cluster.hosts[0]), 30, "the node is ready again")
     assert set(containers(host).items()) <= set(before.items()), "none was started again"
-    time.sleep(5)  # were it to be replaced, it would be by now
-    assert agent_on(host) == agents, "what runs on every node stayed"
+    time.sleep(5)  # long enough for a replacement to show up
+    assert agent_on(host) == agents, "the global task was kept"
     cluster.swarmpy(first, "service", "rm", "agent")
 
 
-def test_the_stacks_go_and_nothing_of_them_stays(cluster: Cluster) -> None:
+def test_removing_the_stacks_removes_all_containers(cluster: Cluster) -> None:
     for stack in ("hello", "shop"):
         cluster.swarmpy(cluster.hosts[0], "stack", "rm", stack)
     until(

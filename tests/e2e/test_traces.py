@@ -1,4 +1,4 @@
-"""What comes and goes a hundred times leaves nothing behind."""
+"""Deploying and removing stacks a hundred times leaks no kernel state, volumes or files."""
 
 from __future__ import annotations
 
@@ -30,14 +30,16 @@ networks:
 volumes: {data: {}}
 """
 CHANGES = re.compile("[#:]|.*DOCKER-USER$")
-"""Dates, counts, and a rule that the engine repeats when it makes networks at once."""
+"""Lines to ignore: dates, counters, and a rule that the engine duplicates when it creates networks
+concurrently.
+"""
 PORTS = range(8080, 8085)
 LISTED = (
     ("ip", "-o", "link"),
     ("ip", "-o", "address"),
     ("ip", "rule"),
     ("ip", "route", "show", "table", "all"),
-    ("ip", "neigh", "show", "nud", "permanent"),  # others the kernel learns, and forgets
+    ("ip", "neigh", "show", "nud", "permanent"),  # other entries are learned and expire
     ("bridge", "fdb"),
     ("ip", "netns"),
     ("nft", "--stateless", "list", "ruleset"),
@@ -52,7 +54,7 @@ def cluster(make_hosts: Callable[[int], list[Host]]) -> Cluster:
     return cluster
 
 
-def test_a_hundred_deployments_leave_no_trace(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_hundred_deployments_leak_nothing(cluster: Cluster, tmp_path: Path) -> None:
     [host] = cluster.hosts
     file = tmp_path / "stack.yaml"
     file.write_text(STACK)
@@ -66,17 +68,17 @@ def test_a_hundred_deployments_leave_no_trace(cluster: Cluster, tmp_path: Path) 
             for spec in specs:
                 client.deploy(spec)
             for port in PORTS:
-                until(lambda port=port: cluster.get(host, port), 30, f"{port} answers")  # type: ignore[misc]
+                until(lambda port=port: cluster.get(host, port), 30, f"{port} responds")  # type: ignore[misc]
             for spec in specs:
                 client.remove_stack(spec.name, volumes=True)
             until(lambda: not client.stacks(), 30, "the stacks are gone")
 
     with SyncClient.connect(f"unix://{cluster.state_dir(host)}/swarmpy.sock") as client:
         come_and_go(1)
-        until(lambda: is_clean(host), 30, "nothing speaks of the stacks")
+        until(lambda: is_clean(host), 30, "the stacks are cleaned up")
         before, open_before = traces(host), files(cluster, host)
         come_and_go(100 // len(PORTS))
-        until(lambda: is_clean(host), 30, "nothing speaks of the stacks")
+        until(lambda: is_clean(host), 30, "the stacks are cleaned up")
     now = traces(host)
     more, less = now - before, before - now
     assert (more, less) == (Counter(), Counter())
@@ -84,14 +86,14 @@ def test_a_hundred_deployments_leave_no_trace(cluster: Cluster, tmp_path: Path) 
 
 
 def traces(host: Host) -> Counter[str]:
-    """Return the lines that say how the machine's network is."""
+    """Return the lines that describe the host's network state and volumes."""
     said = [host.exec(*one) for one in LISTED]
     said.append(host.docker("volume", "ls"))
     return Counter(line for text in said for line in text.splitlines() if not CHANGES.match(line))
 
 
 def is_clean(host: Host) -> bool:
-    """Say whether nothing speaks of a network or volume of the stacks."""
+    """Return whether no network or volume of the stacks remains."""
     return not any("swb" in line or "brief" in line for line in traces(host))
 
 

@@ -1,4 +1,4 @@
-"""What services are asked to be, with real containers and real traffic."""
+"""Updates, scheduling and draining, with real containers and real traffic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ REQUESTS = 20_000
 CALLERS = 4
 HELLO = "swarmpy/hello:1"
 FOR_EVER = ("--", "/bin/sh", "-c", "trap exit TERM; while :; do sleep 1 & wait $!; done")
-"""Something that runs until it is told to stop, and stops at once."""
+"""A command that runs until SIGTERM and then exits immediately."""
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +48,7 @@ def create(swarm: LocalSwarm, name: str, *flags: str) -> None:
 
 
 def serve(swarm: LocalSwarm, order: str) -> None:
-    """Start three replicas of a web page that go on for a moment after they are told to stop."""
+    """Start three replicas of a web server that keep serving briefly after the stop signal."""
     swarm.must(
         *("service", "create", HELLO, "--name", "web", "--replicas", "3", "-p", f"{PORT}:80"),
         *("--update-order", order, "--update-monitor", "1s"),
@@ -58,7 +58,7 @@ def serve(swarm: LocalSwarm, order: str) -> None:
 
 @contextlib.contextmanager
 def serving_counted(swarm: LocalSwarm, service: str) -> Iterator[list[int]]:
-    """Give a list that grows by how many tasks of a service serve, ten times a second."""
+    """Sample the number of serving tasks ten times a second into the yielded list."""
     counts: list[int] = []
     over = threading.Event()
 
@@ -78,7 +78,7 @@ def serving_counted(swarm: LocalSwarm, service: str) -> Iterator[list[int]]:
 
 
 def load(address: str) -> subprocess.Popen[str]:
-    """Ask a node for its share of pages, each on a connection of its own."""
+    """Send a node its share of the requests, each on a new connection."""
     return subprocess.Popen(
         [
             *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
@@ -112,9 +112,9 @@ def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, or
         ("--image", "localhost/nowhere:1"),
         ("--image", "swarmpy/hello:2", "-e", "PORT=not-a-port"),
     ],
-    ids=["an image that is nowhere", "a version that crashes"],
+    ids=["a missing image", "a version that crashes"],
 )
-def test_a_bad_version_is_rolled_back_and_takes_one_task_at_most(
+def test_a_bad_version_is_rolled_back_with_at_most_one_task_unavailable(
     swarm: LocalSwarm, bad: tuple[str, ...]
 ) -> None:
     serve(swarm, "stop-first")
@@ -127,7 +127,7 @@ def test_a_bad_version_is_rolled_back_and_takes_one_task_at_most(
     assert len(swarm.tasks("web")) == 3
 
 
-# --- names
+# --- stateful services
 
 
 def test_tasks_of_a_stateful_service_keep_their_names(swarm: LocalSwarm) -> None:
@@ -143,10 +143,10 @@ def test_tasks_of_a_stateful_service_keep_their_names(swarm: LocalSwarm) -> None
     until(lambda: hosts() == ["db-0", "db-1", "db-2"], 30, "db-1 is back under its name")
 
 
-# --- room
+# --- scheduling and draining
 
 
-def test_what_finds_no_room_waits_and_says_why(swarm: LocalSwarm) -> None:
+def test_an_unschedulable_task_stays_pending_with_a_reason(swarm: LocalSwarm) -> None:
     cpus = swarm.rows("node", "ls")[0]["description"]["resources"]["nano_cpus"]
     whole = str(int(cpus) / 1e9)
     create(swarm, "big", "--reserve-cpu", whole, "--replicas", "4", "--detach")
@@ -163,10 +163,10 @@ def test_what_finds_no_room_waits_and_says_why(swarm: LocalSwarm) -> None:
     swarm.must("service", "update", "big", "--priority", "-1", "--detach")
     create(swarm, "urgent", "--reserve-cpu", whole, "--priority", "5")
     assert len(swarm.tasks("urgent")) == 1
-    until(lambda: len(swarm.tasks("big")) == 2, 30, "one of the others made room")
+    until(lambda: len(swarm.tasks("big")) == 2, 30, "one task is preempted")
 
 
-def test_a_drained_node_gives_its_tasks_away_one_by_one(swarm: LocalSwarm) -> None:
+def test_draining_moves_tasks_one_at_a_time(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "6", "--disruption-max-unavailable", "1")
     drained = swarm.nodes[1]
     assert len(drained.containers()) == 2

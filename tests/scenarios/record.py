@@ -1,4 +1,4 @@
-"""Writes down what changes in a toy world: for each moment, what becomes of each task."""
+"""Records how tasks and services change over time in the orchestrator's test environment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TaskSt
 from tests.core.toy_world import ToyWorld
 
 STACK = "s"
-"""Its name goes before those of services, and is left out of what is recorded."""
+"""The stack name. It prefixes service names and is omitted from the record."""
 
 
 def short(service_name: str) -> str:
@@ -25,23 +25,23 @@ def short(service_name: str) -> str:
 
 
 class Record:
-    """Its `watch` is a ToyWorld's; `take` returns what happened since it was called last."""
+    """Pass `watch` to the environment as its observer. `take` returns the new lines."""
 
     def __init__(self) -> None:
         self._began_ms: int | None = None
         self._now_ms = 0
         self._known: dict[tuple[str, str], str] = {}
-        """(subject, what of it) -> what it was last."""
+        """(subject, attribute) -> last recorded value."""
         self._names: dict[str, str] = {}
-        """Of the tasks there are, by id."""
+        """Display names of the existing tasks, by id."""
         self._made: dict[str, int] = {}
-        """Tasks made so far for each slot."""
+        """Number of tasks created so far in each slot."""
         self._events = 0
         self._lines: list[tuple[int, str, list[str]]] = []
-        """Moment, subject, what became of it then."""
+        """(time, subject, changes) for each pending line."""
 
     def watch(self, world: ToyWorld) -> None:
-        """Note what the last change made different."""
+        """Record the effects of the latest change."""
         if self._began_ms is None:
             self._began_ms = world.clock.now_ms
         self._now_ms = world.clock.now_ms - self._began_ms
@@ -60,7 +60,7 @@ class Record:
             self._events += 1
 
     def take(self) -> Iterator[str]:
-        """Yield a line for each subject and moment."""
+        """Yield one line per subject and time, and clear the pending lines."""
         lines, self._lines = self._lines, []
         width = max((len(subject) for _, subject, _ in lines), default=0)
         for at_ms, subject, words in lines:
@@ -96,7 +96,7 @@ def _state(task: Task) -> str:
 
 
 def _wanted(task: Task) -> str:
-    """What managers want of it, where that is not what it is for."""
+    """Describe the desired state, or return "" if it is RUNNING."""
     if task.desired_state == TASK_STATE_RUNNING:
         return ""
     word = TaskState.Name(task.desired_state).removeprefix("TASK_STATE_").lower()

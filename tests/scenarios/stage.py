@@ -1,14 +1,14 @@
-"""Plays a scenario's commands on a toy world.
+"""Executes scenario commands against the orchestrator's test environment.
 
-nodes N                       before all else; three without it
+nodes N                       set the node count (default 3); must come first
 image NAME exits CODE after S | rejected | placed nowhere
-deploy                        a manifest below: services made or updated, cron jobs made
+deploy                        create or update services, and create cron jobs, from the manifest
 remove SERVICE
-kill TASK                     as the record names it: web.1#2
-forget TASK                   somebody asked for it to be removed
+kill TASK                     TASK is a name from the record, such as web.1#2
+forget TASK                   request the task's removal
 crash | revive | drain | activate | pause NODE
-suspend | resume SERVICE      its updates
-run S                         let time pass; the record says what happens meanwhile
+suspend | resume SERVICE      suspend or resume its updates
+run S                         advance time and record the changes
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Stage:
         self._world = ToyWorld(watch=self._record.watch)
 
     def play(self, step: Step) -> Iterable[str]:
-        """Do what a step says; return what is to be recorded below it."""
+        """Execute a step and return the lines to record below it."""
         match step.command.split():
             case ["nodes", count]:
                 self._record = Record()
@@ -92,7 +92,7 @@ class Stage:
             case ["placed", "nowhere"]:
                 self._world.never_placed.add(image)
             case _:
-                raise AssertionError(f"no such fate: {' '.join(what)}")
+                raise AssertionError(f"unknown image behaviour: {' '.join(what)}")
 
     def _deploy(self, stack: StackSpec) -> None:
         for spec in stack.services:

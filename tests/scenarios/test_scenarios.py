@@ -1,7 +1,7 @@
-"""What happens to services and tasks, moment by moment, as it was recorded.
+"""Golden tests that compare the orchestrator's behaviour over time with recorded scenarios.
 
-A record that is no longer true is a promise broken or a promise changed. Where it was changed
-on purpose: SWARMPY_RECORD=1 pytest tests/scenarios, and read what became different.
+A mismatch is either a regression or an intended change. For an intended change, run
+`SWARMPY_RECORD=1 pytest tests/scenarios` and review the diff.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from tests.scenarios.stage import Stage
 
 FILES = sorted(Path(__file__).parent.glob("*.txt"))
 UNSEEN_BY_MANAGERS = {"accepted", "preparing", "starting"}
-"""Agents go through these by themselves: tests/agent/test_task_step.py."""
+"""States that only agents go through; see the task state machine tests in tests/agent."""
 
 
 @pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
-def test_what_happens_is_what_was_recorded(path: Path) -> None:
+def test_behaviour_matches_the_recording(path: Path) -> None:
     text = path.read_text()
     now = "\n".join(played(read(text), Stage().play)) + "\n"
     if os.environ.get("SWARMPY_RECORD"):
@@ -29,7 +29,7 @@ def test_what_happens_is_what_was_recorded(path: Path) -> None:
     assert now == text
 
 
-def test_every_state_of_a_task_is_in_some_record() -> None:
+def test_every_task_state_appears_in_some_recording() -> None:
     recorded = "".join(
         line for path in FILES for line in path.read_text().splitlines() if line.startswith("|")
     )

@@ -1,10 +1,10 @@
-"""Writes docs/reference/compatibility.md: what becomes of manifests that others wrote, file by file.
+"""Generates docs/reference/compatibility.md, a report on third-party manifests.
 
     python -m tests.simulation.compatibility DIRECTORY > docs/reference/compatibility.md
 
-Each directory in DIRECTORY is a collection. A file runs when all that it asks for does in a
-simulated swarm, whose containers do nothing but run, and which has what the file refers to: for
-Compose files, also the files and variables that they name.
+Each subdirectory of DIRECTORY is a collection. A file counts as running if all its workloads start
+in a simulated swarm with fake containers. Objects that it references are provided, as are the files
+and variables that a Compose file needs.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from tests.simulation.test_manifests import let_live, livable
 from tests.simulation.test_scenarios import in_a_swarm
 
 KEYS = [re.compile(rf"^\s*[\"']?{key}[\"']?\s*:", re.MULTILINE) for key in ("apiVersion", "kind")]
-"""What a file has that is a manifest of Kubernetes."""
+"""Keys that identify a Kubernetes manifest."""
 COMPOSE = re.compile(r"^services:", re.MULTILINE)
-"""What one of Compose has."""
+"""The key that identifies a Compose file."""
 ABSENT = re.compile(r": (\S+): No such file")
 UNSET = re.compile(r"variable (\w+) is not set")
 TRIES = 20
@@ -48,13 +48,13 @@ other programs (kustomize, Istio, ...) are left out with a warning.
 
 @dataclass(slots=True)
 class Collection:
-    """What became of the files of one directory."""
+    """The results for the files of one directory."""
 
     runs: int = 0
     warned: int = 0
     left_out: int = 0
     refused: dict[str, str] = field(default_factory=dict)
-    """File -> the first reason."""
+    """File -> its first error."""
     warnings: Counter[str] = field(default_factory=Counter)
 
     def take(self, path: Path, name: str) -> None:
@@ -74,7 +74,7 @@ class Collection:
 
 
 def run_objects(name: str, text: str) -> Sequence[str]:
-    """Return the warnings of a manifest of Kubernetes, all of which comes to run."""
+    """Run a Kubernetes manifest in a simulated swarm and return its warnings."""
     loaded = load_objects([(name, text)])
 
     async def scenario(swarm: Swarm) -> None:
@@ -85,7 +85,7 @@ def run_objects(name: str, text: str) -> Sequence[str]:
 
 
 def run_stack(path: Path) -> Sequence[str]:
-    """Return the warnings of a Compose file, all of which comes to run."""
+    """Run a Compose file in a simulated swarm and return its warnings."""
     loaded = load_with_all_it_names(path)
     declared = {one.name for one in loaded.spec.networks}
     joined = {one.network for service in loaded.spec.services for one in service.task.networks}
@@ -101,7 +101,7 @@ def run_stack(path: Path) -> Sequence[str]:
 
 
 def load_with_all_it_names(path: Path) -> LoadedStack:
-    """Read a Compose file as if the files and variables that it names were there."""
+    """Load a Compose file, creating placeholders for missing files and variables."""
     environment: dict[str, str] = {}
     with tempfile.TemporaryDirectory() as copied:
         directory = Path(copied, "here")
@@ -117,11 +117,11 @@ def load_with_all_it_names(path: Path) -> LoadedStack:
             for file in files:
                 Path(directory, file).parent.mkdir(parents=True, exist_ok=True)
                 Path(directory, file).touch()
-    raise AssertionError(f"{path} names ever more files")
+    raise AssertionError(f"{path} references too many missing files")
 
 
 def _without_place(warning: str) -> str:
-    """Return a warning's key and reason: "serviceAccountName: has no effect: ..."."""
+    """Reduce a warning to its key and reason, without the source position."""
     path, _, message = PLACE.sub("", warning).partition(": ")
     return f"`{path.rpartition('.')[2]}`: {message.partition(' (')[0]}"
 

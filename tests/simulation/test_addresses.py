@@ -1,4 +1,4 @@
-"""A small network is handed out again and again: nothing twice, and nothing is lost."""
+"""Addresses in a small subnet are reused without duplicates or leaks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def on_network(name: str, replicas: int) -> ServiceSpec:
     return spec
 
 
-def test_what_one_service_gives_back_another_gets_that_has_waited() -> None:
+def test_a_waiting_service_gets_the_addresses_that_another_releases() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
             client = swarm.client()

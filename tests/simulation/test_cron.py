@@ -1,4 +1,4 @@
-"""A cron job has one run for each time, while leaders change and their clocks disagree."""
+"""A cron job runs once per scheduled time despite leader changes and clock skew."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MINUTE_MS = 60_000
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_time_runs_twice_and_none_is_forgotten(seed: int) -> None:
+def test_no_scheduled_time_runs_twice_or_is_skipped(seed: int) -> None:
     outcome = run_seed(1000 + seed, trouble_s=TROUBLE_S)
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
@@ -29,7 +29,7 @@ def run(run_id: str, *, complete: bool = True) -> Service:
     return row
 
 
-def test_the_judge_sees_a_second_run_of_one_time() -> None:
+def test_the_checker_detects_a_duplicate_run() -> None:
     ticks = Ticks()
     assert not list(ticks.twice(RowChange("services", "r1", None, run("r1"))))
     assert not list(ticks.twice(RowChange("services", "r1", run("r1"), run("r1"))))
@@ -43,9 +43,9 @@ def test_the_judge_sees_a_second_run_of_one_time() -> None:
         (2 * MINUTE_MS, [run("r1", complete=False)], 1),
         (MINUTE_MS, [run("r1")], 1),
     ],
-    ids=["all is well", "a run does not end", "a time is forgotten"],
+    ids=["on time", "a run does not finish", "a run is skipped"],
 )
-def test_the_judge_sees_what_is_late(considered_ms: int, rows: list[Service], wrong: int) -> None:
+def test_the_checker_detects_late_runs(considered_ms: int, rows: list[Service], wrong: int) -> None:
     view = View()
     spec = cron_job_spec("tick", EVERY_MINUTE)
     view.cron_jobs.put("tick", CronJob(id="tick", spec=spec, considered_until_ms=considered_ms))

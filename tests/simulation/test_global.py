@@ -1,4 +1,4 @@
-"""Global services in a whole swarm: what runs on a node belongs to it, whoever hears of it."""
+"""Global services in a simulated swarm: a task stays with its node through outages."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ async def create(swarm: Swarm) -> None:
 
 
 def worker(swarm: Swarm) -> str:
-    """Return one that has a task."""
+    """Return a worker that runs a task."""
     return min(node for node in running(swarm).values() if node.startswith("w"))
 
 
 async def tally(swarm: Swarm) -> tuple[int, int]:
-    """Return how many tasks of the one service people are told to run, and how many should."""
+    """Return the running and desired task counts that the API reports for the service."""
     answer = await swarm.client().ListServices(ListServicesRequest(), timeout=15)
     (one,) = answer.tallies
     return one.running, one.wanted
@@ -52,7 +52,7 @@ def test_containers_outlive_their_daemon_and_get_no_requests_meanwhile() -> None
     in_a_swarm(scenario)
 
 
-def test_a_machine_that_lost_its_containers_runs_others_as_soon_as_it_is_back() -> None:
+def test_a_rebooted_host_gets_a_new_task_immediately() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm)
         before = running(swarm)

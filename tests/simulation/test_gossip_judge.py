@@ -1,4 +1,4 @@
-"""The simulation of gossip finds what it is there to find: with one protection gone, seeds fail."""
+"""The gossip simulation detects bugs: disabling any one safeguard makes some seed fail."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def no_seed_holds_them_all(expected: str) -> None:
     assert any(expected in fault for fault in faults)
 
 
-def test_a_node_that_answers_no_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_node_that_ignores_digests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Differences, "answer", lambda *_: None)
     no_seed_holds_them_all("different tables")
 
 
-def test_a_node_that_does_not_try_the_dead_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_node_that_never_retries_dead_members(monkeypatch: pytest.MonkeyPatch) -> None:
     def never(probes: Probes, *_: object) -> None:
         probes._retry_at = float("inf")
 
@@ -33,7 +33,7 @@ def test_a_node_that_does_not_try_the_dead_again(monkeypatch: pytest.MonkeyPatch
     no_seed_holds_them_all("after healing")
 
 
-def test_an_owner_that_does_not_set_right_what_is_told_in_its_name(
+def test_detects_an_owner_that_does_not_refute_stale_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Own, "settle", lambda *_: None)
@@ -41,7 +41,7 @@ def test_an_owner_that_does_not_set_right_what_is_told_in_its_name(
     no_seed_holds_them_all("too many")
 
 
-def test_a_table_that_takes_what_came_last(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_table_that_ignores_versions(monkeypatch: pytest.MonkeyPatch) -> None:
     def never(_endpoint: GossipEndpoint, _entry: Entry) -> bool:
         return False
 

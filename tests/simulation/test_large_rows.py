@@ -1,4 +1,4 @@
-"""Tasks that together are larger than an entry of the log may be cost no leader its place."""
+"""Changes to tasks that together exceed the log entry size limit do not cost leadership."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from swarmpy.testing.virtual_loop import run
 
 
 @pytest.mark.parametrize(("replicas", "size"), [(100, 20_000), (15, SPEC_MAX_BYTES - 1000)])
-def test_they_start_change_all_at_once_and_go(replicas: int, size: int) -> None:
+def test_large_tasks_can_be_created_updated_at_once_and_removed(replicas: int, size: int) -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
 
@@ -42,7 +42,7 @@ def test_they_start_change_all_at_once_and_go(replicas: int, size: int) -> None:
     run(main, seed=1)
 
 
-def test_all_of_a_node_make_room_for_one() -> None:
+def test_one_task_preempts_all_large_tasks_on_a_node() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
             nodes = (await swarm.client().ListNodes(ListNodesRequest())).nodes

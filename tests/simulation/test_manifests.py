@@ -1,4 +1,4 @@
-"""Manifests of Kubernetes in a whole swarm: all that they ask for comes to run."""
+"""All workloads in the sample Kubernetes manifests start in a simulated swarm."""
 
 from __future__ import annotations
 
@@ -20,15 +20,17 @@ GOOD = [case for case in CASES if not case.stem.startswith("bad-")]
 
 
 def livable(request: ApplyObjectsRequest) -> ApplyObjectsRequest:
-    """Return the request as this swarm can meet it."""
+    """Adapt every stack in the request to the simulated swarm."""
     for stack in request.stacks:
         let_live(stack)
     return request
 
 
 def let_live(stack: StackSpec) -> StackSpec:
-    """Make a stack one that this swarm can run: its nodes have taints and no labels, containers do
-    nothing but run, or end at once where they are to, and nobody made what is not in the manifest.
+    """Adapt a stack to the simulated swarm.
+
+    Its nodes have taints and no labels, its containers only run or exit, and referenced objects do
+    not exist unless the stack declares them.
     """
     specs = [*stack.services, *(one.job for one in stack.cron_jobs)]
     awaited = {
@@ -42,7 +44,7 @@ def let_live(stack: StackSpec) -> StackSpec:
         _add_missing(stack, spec)
     for route in stack.routes:
         if not route.tls.secret:
-            route.ClearField("tls")  # nobody signs certificates here
+            route.ClearField("tls")  # the simulation issues no certificates
     return stack
 
 
@@ -75,7 +77,7 @@ def _add_missing(stack: StackSpec, spec: ServiceSpec) -> None:
 
 
 @pytest.mark.parametrize("case", GOOD, ids=lambda path: path.stem)
-def test_all_that_a_manifest_asks_for_comes_to_run(case: Path) -> None:
+def test_every_workload_of_a_manifest_starts(case: Path) -> None:
     loaded = load_objects([(case.name, case.read_text())])
 
     async def scenario(swarm: Swarm) -> None:

@@ -1,4 +1,4 @@
-"""What managers and agents take for themselves, where containers take no time at all."""
+"""Latency added by managers and agents, measured with containers that start instantly."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ REPLICAS = 10
 AT_ONCE = 2
 MONITOR_S = 0.5
 BATCH_MOST_S = 0.2
-"""Beyond the time that new tasks are watched for."""
+"""Allowed overhead per batch, on top of the monitor period."""
 REPLACED_WITHIN_S = 0.1
 
 
@@ -42,7 +42,7 @@ def count(swarm: Swarm) -> int:
 @pytest.mark.parametrize(
     "order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST], ids=["stop first", "start first"]
 )
-def test_a_batch_of_an_update_lasts_as_long_as_its_tasks_are_watched(
+def test_an_update_batch_takes_little_more_than_the_monitor_period(
     order: UpdateOrder.ValueType,
 ) -> None:
     async def main(_rng: random.Random) -> None:
@@ -62,14 +62,14 @@ def test_a_batch_of_an_update_lasts_as_long_as_its_tasks_are_watched(
     run(main, 1)
 
 
-def test_a_killed_container_is_replaced_at_once_where_no_delay_is_asked_for() -> None:
+def test_a_killed_container_is_replaced_immediately_without_a_restart_delay() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
             await deployed(swarm, UPDATE_ORDER_STOP_FIRST)
             swarm.kill_task(next(node for node, tasks in swarm.running_on().items() if tasks))
             assert count(swarm) == REPLICAS - 1
             began_s = asyncio.get_running_loop().time()
-            await swarm.until(lambda: count(swarm) == REPLICAS, 5, "another one runs")
+            await swarm.until(lambda: count(swarm) == REPLICAS, 5, "the task is replaced")
             assert asyncio.get_running_loop().time() - began_s <= REPLACED_WITHIN_S
 
     run(main, 1)

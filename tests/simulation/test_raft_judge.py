@@ -1,4 +1,4 @@
-"""The simulation of Raft finds what it is there to find: with one protection gone, seeds fail."""
+"""The Raft simulation detects bugs: disabling any one safeguard makes some seed fail."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ def no_seed_holds_them_all(expected: str) -> None:
     assert any(expected in fault for fault in faults), faults
 
 
-def test_a_follower_that_takes_entries_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_follower_that_truncates_committed_entries(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def as_it_is(_log: RaftLog, append: Append) -> tuple[Append, int]:
         return append, append.last_index
 
@@ -26,7 +28,9 @@ def test_a_follower_that_takes_entries_back(monkeypatch: pytest.MonkeyPatch) -> 
     no_seed_holds_them_all("would undo committed entry")
 
 
-def test_a_log_that_calls_durable_what_is_only_written(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_log_that_reports_unsynced_entries_as_durable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     write_out = RaftLog.write_out
 
     def hasty(log: RaftLog) -> bool:
@@ -38,9 +42,9 @@ def test_a_log_that_calls_durable_what_is_only_written(monkeypatch: pytest.Monke
     no_seed_holds_them_all("which was durable")
 
 
-def test_a_leader_that_reads_without_asking(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_detects_a_leader_that_reads_without_a_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
     def nobody_is_asked(_members: Members, answered: dict[str, int]) -> int:
         return max(answered.values(), default=0)
 
     monkeypatch.setattr(reads, "quorum_index", nobody_is_asked)
-    no_seed_holds_them_all("no order explains: read")
+    no_seed_holds_them_all("not linearizable: read")

@@ -19,11 +19,11 @@ from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.workload_specs import spec_of
 
 PORT = 8001
-"""Of svc-1, see swarmpy/testing/workload.py."""
+"""The published port of svc-1; see swarmpy/testing/workload_specs.py."""
 
 
 def in_a_swarm(scenario: Callable[[Swarm], Awaitable[None]], seed: int = 1) -> None:
-    """Run a scenario in a swarm of 3 managers and 5 workers, which must settle after it."""
+    """Run a scenario on 3 managers and 5 workers, then assert that the swarm converges."""
 
     async def main(_rng: random.Random) -> None:
         async with Swarm(seed) as swarm:
@@ -41,7 +41,7 @@ async def create(swarm: Swarm, replicas: int, name: str = "svc-1") -> None:
 
 
 def running(swarm: Swarm) -> dict[str, str]:
-    """Return task id -> node of every container that runs."""
+    """Return task id -> node for every running container."""
     return {task: node for node, tasks in swarm.running_on().items() for task in tasks}
 
 
@@ -59,7 +59,7 @@ def now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def test_a_service_runs_within_a_second_and_answers_on_every_node() -> None:
+def test_a_service_starts_within_a_second_and_is_reachable_on_every_node() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 3)
         await until_running(swarm, 3, within_s=1)
@@ -70,7 +70,7 @@ def test_a_service_runs_within_a_second_and_answers_on_every_node() -> None:
     in_a_swarm(scenario)
 
 
-def test_scaling_down_and_removing_stop_what_is_not_wanted() -> None:
+def test_scaling_down_and_removing_stop_the_extra_tasks() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 6)
         await until_running(swarm, 6, within_s=2)
@@ -96,7 +96,7 @@ def test_a_worker_that_loses_power_is_replaced_within_20_s() -> None:
     in_a_swarm(scenario)
 
 
-def test_a_leader_that_loses_power_costs_writes_5_s_and_other_nodes_nothing() -> None:
+def test_a_leader_crash_blocks_writes_for_under_5_s_and_does_not_affect_other_nodes() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 6)
         await until_running(swarm, 6, within_s=2)
@@ -129,7 +129,7 @@ def test_a_daemon_that_restarts_finds_its_containers_running() -> None:
     in_a_swarm(scenario)
 
 
-def test_what_a_dead_leader_ran_runs_elsewhere_within_20_s() -> None:
+def test_tasks_of_a_dead_leader_are_rescheduled_within_20_s() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 8)
         await until_running(swarm, 8, within_s=2)
@@ -162,7 +162,7 @@ def test_an_acknowledged_write_survives_a_power_cut_at_that_moment(seed: int) ->
     in_a_swarm(scenario, seed)
 
 
-def test_a_manager_that_has_just_started_says_that_nobody_leads() -> None:
+def test_a_manager_without_a_quorum_reports_that_there_is_no_leader() -> None:
     async def scenario(swarm: Swarm) -> None:
         for name in swarm.world.managers:
             await swarm.crash(name)
@@ -196,7 +196,7 @@ def test_managers_that_all_lose_power_come_back_with_everything() -> None:
     in_a_swarm(scenario)
 
 
-def test_tasks_run_on_while_no_manager_can_be_reached() -> None:
+def test_tasks_keep_running_while_no_manager_is_reachable() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 6)
         await until_running(swarm, 6, within_s=2)
@@ -232,7 +232,7 @@ def test_a_leader_with_a_full_disk_refuses_a_write_and_is_replaced() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_leader_whose_disk_fails_lets_go_of_the_lead_and_comes_back(seed: int) -> None:
+def test_a_leader_whose_disk_fails_is_replaced_and_recovers(seed: int) -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 6)
         await until_running(swarm, 6, within_s=2)
@@ -250,7 +250,7 @@ def test_a_leader_whose_disk_fails_lets_go_of_the_lead_and_comes_back(seed: int)
     in_a_swarm(scenario, seed)
 
 
-def test_clocks_that_are_wrong_hurt_nobody() -> None:
+def test_clock_skew_does_not_affect_tasks() -> None:
     async def scenario(swarm: Swarm) -> None:
         for node, skew_s in (("m1", -40.0), ("m2", 40.0), ("w1", 25.0), ("w2", -25.0)):
             swarm.skew(node, skew_s)

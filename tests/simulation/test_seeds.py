@@ -16,7 +16,7 @@ def test_a_swarm_survives_this_seed(seed: int) -> None:
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
-def test_one_seed_has_one_history_in_every_process() -> None:
+def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
         "from swarmpy.testing.seed import run_seed;"
         f"print(run_seed(11, trouble_s={SHORT_S}, quiet_s=5).digest)"
@@ -35,6 +35,6 @@ def test_one_seed_has_one_history_in_every_process() -> None:
     assert digests == {here}
 
 
-def test_two_seeds_have_two_histories() -> None:
+def test_different_seeds_have_different_traces() -> None:
     one, other = (run_seed(seed, trouble_s=5, quiet_s=1).digest for seed in (1, 2))
     assert one != other

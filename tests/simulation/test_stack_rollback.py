@@ -60,7 +60,7 @@ async def outcomes(swarm):
 
 
 async def tasks(swarm):
-    """Return task id -> the digest that it is to run."""
+    """Return task id -> image digest."""
     answer = await swarm.client().ListTasks(api.ListTasksRequest(stack="shop"), timeout=15)
     return {
         task.id: task.image_digests.get(task.spec.containers[0].image, "")
@@ -129,7 +129,7 @@ def test_a_revision_that_is_replaced_before_it_came_up_is_superseded():
     simulate(scenario)
 
 
-def test_a_revision_that_no_node_takes_fails_at_its_deadline_and_can_still_succeed():
+def test_an_unschedulable_revision_fails_at_its_deadline_and_can_still_succeed():
     async def scenario(swarm):
         spec = shop("web:1")
         spec.services[0].update.progress_deadline_s = 15

@@ -1,4 +1,4 @@
-"""Stateful services in a whole swarm: names stay, data stays, and no name runs twice."""
+"""Stateful services in a simulated swarm keep their names and data, and never run a name twice."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def create(swarm: Swarm, replicas: int, *, with_data: bool) -> None:
 
 
 async def tasks(swarm: Swarm) -> dict[str, Task]:
-    """Return name -> the task that keeps its slot."""
+    """Return name -> the task that currently occupies that slot."""
     answer = await swarm.client().ListTasks(ListTasksRequest(service="db"), timeout=15)
     return {one.name: one for one in answer.tasks if keeps_slot(one)}
 
@@ -65,14 +65,14 @@ async def worker_with_a_task(swarm: Swarm) -> Task:
     return next(one for one in (await tasks(swarm)).values() if one.node_id.startswith("w"))
 
 
-def test_a_name_comes_back_on_its_volume_when_its_machine_does() -> None:
+def test_a_task_restarts_on_its_volume_when_its_host_returns() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)
         before = await homes(swarm)
         victim = await worker_with_a_task(swarm)
         await swarm.crash(victim.node_id)
         await swarm.run_for(30)
-        assert len(running(swarm)) == 3, "nobody else could have its data"
+        assert len(running(swarm)) == 3, "no other node has its data"
         swarm.restart(victim.node_id)
         await until_running(swarm, 4, within_s=20)
         assert await homes(swarm) == before
@@ -80,7 +80,7 @@ def test_a_name_comes_back_on_its_volume_when_its_machine_does() -> None:
     in_a_swarm(scenario)
 
 
-def test_without_data_it_runs_elsewhere_once_the_machine_was_removed_and_not_before() -> None:
+def test_a_task_without_data_is_rescheduled_only_after_its_node_is_removed() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=False)
         victim = await worker_with_a_task(swarm)
@@ -88,7 +88,7 @@ def test_without_data_it_runs_elsewhere_once_the_machine_was_removed_and_not_bef
             if other != victim.node_id:
                 swarm.partition(victim.node_id, other)
         await swarm.run_for(30)
-        assert victim.id in running(swarm), "it runs on, unheard"
+        assert victim.id in running(swarm), "it keeps running behind the partition"
         waiting = (await tasks(swarm))[victim.name]
         assert waiting.id != victim.id
         explained = await swarm.client().Explain(ExplainRequest(target=victim.name), timeout=15)
@@ -100,13 +100,13 @@ def test_without_data_it_runs_elsewhere_once_the_machine_was_removed_and_not_bef
         await until_running(swarm, 4, within_s=5)
 
     async def main(_rng: random.Random) -> None:
-        async with Swarm(1) as swarm:  # not to settle: a node that was removed stays away
+        async with Swarm(1) as swarm:  # no convergence check: the removed node never returns
             await scenario(swarm)
 
     run(main, 1)
 
 
-def test_a_drained_node_s_task_stops_and_waits_for_it() -> None:
+def test_a_task_on_a_drained_node_stops_and_waits_for_the_node() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)
         victim = await worker_with_a_task(swarm)
@@ -123,7 +123,7 @@ def test_a_drained_node_s_task_stops_and_waits_for_it() -> None:
     in_a_swarm(scenario)
 
 
-def test_removed_data_is_gone_from_its_machine_also_from_one_that_was_away() -> None:
+def test_a_removed_volume_is_deleted_even_from_a_host_that_was_down() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)
         victim = await worker_with_a_task(swarm)
@@ -156,7 +156,7 @@ def db_task(task_id: str, on: str) -> Task:
     return row
 
 
-def test_the_judge_sees_a_name_that_runs_twice() -> None:
+def test_the_checker_detects_a_name_that_runs_twice() -> None:
     view = View()
     for row in (db_task("t1", "w1"), db_task("t2", "w2")):
         view.tasks.put(row.id, row)
@@ -165,7 +165,7 @@ def test_the_judge_sees_a_name_that_runs_twice() -> None:
 
 
 @pytest.mark.parametrize(("on", "wrong"), [("w1", 0), ("w2", 1)], ids=["there", "elsewhere"])
-def test_the_judge_sees_a_task_that_is_not_where_its_volume_is(on: str, wrong: int) -> None:
+def test_the_checker_detects_a_task_away_from_its_volume(on: str, wrong: int) -> None:
     view = View()
     spec = VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT)
     view.volumes.put("v0", Volume(id="v0", service_id="s1", slot=1, node_ids=["w1"], spec=spec))

@@ -1,4 +1,4 @@
-"""A Compose file and the manifests of Kubernetes that mean the same come to equal tasks."""
+"""A Compose file and the equivalent Kubernetes manifests produce equal tasks."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.simulation.test_scenarios import in_a_swarm
 
 TWINS = sorted((Path(__file__).parent / "twins").iterdir())
 OF_A_DIALECT = ("name", "labels", "expands", "limits", "reservations")
-"""What a container is called, and where it says what is compared below."""
+"""Container fields that differ by format. Resources are compared in normalized form."""
 
 
 def meaning(task: Task, stack: str) -> list[str]:
-    """Return what a task is, whoever asked for it."""
+    """Return a description of a task that is independent of the manifest format."""
     spec = task.spec
     said = [task.service_name.removeprefix(f"{stack}_"), str(reservations_of(spec))]
     for container in spec.containers:
@@ -38,7 +38,7 @@ def meaning(task: Task, stack: str) -> list[str]:
 
 
 @pytest.mark.parametrize("pair", TWINS, ids=lambda path: path.name)
-def test_a_compose_file_and_its_twin_come_to_equal_tasks(pair: Path) -> None:
+def test_compose_and_kubernetes_manifests_produce_equal_tasks(pair: Path) -> None:
     stack = load_stack([pair / "compose.yaml"], name="one", environment={}).spec
     text = (pair / "kubernetes.yaml").read_text()
     objects = load_objects([("it", text)], namespace="two").asked.request()

@@ -21,7 +21,7 @@ def disk_of(seed: int = 1) -> FaultyDisk:
 
 
 @given(st.lists(st.tuples(st.binary(max_size=20), st.booleans())), st.integers())
-def test_a_crash_keeps_all_that_was_synced_and_a_beginning_of_the_rest(
+def test_a_crash_keeps_synced_data_and_a_prefix_of_the_rest(
     writes: list[tuple[bytes, bool]], seed: int
 ) -> None:
     disk = disk_of(seed)
@@ -55,7 +55,7 @@ def test_some_seed_tears_a_record_in_the_middle() -> None:
     st.integers(),
     st.booleans(),
 )
-def test_a_crash_in_zeros_ahead_leaves_each_unsynced_sector_written_or_zero(
+def test_a_crash_leaves_each_unsynced_preallocated_sector_written_or_zero(
     writes: list[tuple[int, bool]], ahead_bytes: int, seed: int, garbles: bool
 ) -> None:
     disk = disk_of(seed)
@@ -80,7 +80,7 @@ def test_a_crash_in_zeros_ahead_leaves_each_unsynced_sector_written_or_zero(
         assert found in {b"x" * len(found), bytes(len(found))}
 
 
-def test_some_seed_loses_what_was_written_over_zeros_and_not_synced() -> None:
+def test_some_seed_loses_an_unsynced_write_to_preallocated_space() -> None:
     left = set()
     for seed in range(20):
         disk = disk_of(seed)
@@ -93,16 +93,16 @@ def test_some_seed_loses_what_was_written_over_zeros_and_not_synced() -> None:
     assert left == {b"one" + bytes(100), b"onetwo" + bytes(97)}
 
 
-def test_a_file_opened_before_a_crash_is_dead_after_it() -> None:
+def test_a_crash_invalidates_open_files() -> None:
     disk = disk_of()
     file = disk.append_to(LOG)
     disk.crash()
     with pytest.raises(OSError, match="Bad file") as refused:
-        file.append(b"from the grave")
+        file.append(b"after the crash")
     assert refused.value.errno == errno.EBADF
 
 
-def test_what_is_appended_during_a_sync_is_not_made_durable_by_it() -> None:
+def test_a_sync_does_not_cover_data_appended_while_it_runs() -> None:
     async def main(rng: random.Random) -> bytes:
         disk = FaultyDisk(rng, VirtualClock(asyncio.get_running_loop()), sync_s=1.0)
         file = disk.append_to(LOG)
@@ -119,7 +119,7 @@ def test_what_is_appended_during_a_sync_is_not_made_durable_by_it() -> None:
     assert len(left) > 1
 
 
-def test_a_full_disk_refuses_writes_whole_and_allows_removal() -> None:
+def test_a_full_disk_rejects_writes_completely_and_allows_removal() -> None:
     disk = disk_of()
     file = disk.append_to(LOG)
     disk.fill(room_bytes=4)
@@ -158,7 +158,7 @@ def test_rot_changes_one_bit_of_one_byte() -> None:
     assert data[7].bit_count() == 1
 
 
-def test_a_disk_that_is_switched_off_answers_nobody() -> None:
+def test_a_powered_off_disk_fails_reads() -> None:
     disk = disk_of()
     disk.replace(LOG, b"x")
     disk.switch_off()

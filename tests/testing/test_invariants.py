@@ -31,7 +31,7 @@ from swarmpy.testing.story import Story
 from swarmpy.testing.virtual_loop import run
 
 
-def test_a_task_that_goes_forward_is_in_order() -> None:
+def test_forward_task_transitions_are_valid() -> None:
     old = task(state=TASK_STATE_RUNNING, on="n1")
     new = task(state=TASK_STATE_FAILED, on="n1", desired=TASK_STATE_REMOVE)
     assert what_went_back(old, new) == []
@@ -49,13 +49,13 @@ def test_a_task_that_goes_forward_is_in_order() -> None:
         pytest.param(
             task(desired=TASK_STATE_SHUTDOWN),
             task(desired=TASK_STATE_RUNNING),
-            "shall be RUNNING after SHUTDOWN",
+            "changed its desired state from SHUTDOWN back to RUNNING",
             id="desired",
         ),
         pytest.param(task(on="n1"), task(on="n2"), "moved from n1 to n2", id="node"),
     ],
 )
-def test_a_task_that_goes_back_is_told(old: Task, new: Task, wrong: str) -> None:
+def test_backward_task_transitions_are_reported(old: Task, new: Task, wrong: str) -> None:
     assert what_went_back(old, new) == [wrong]
 
 
@@ -73,20 +73,20 @@ def half(task_id: str, state: TaskState.ValueType) -> Task:
     return task(task_id, of=owner, on="n1", state=state)
 
 
-def test_a_node_is_overfull_by_what_is_assigned_and_has_not_ended() -> None:
+def test_only_assigned_unfinished_tasks_count_towards_overcommitment() -> None:
     fits = [half("t1", TASK_STATE_RUNNING), half("t2", TASK_STATE_ASSIGNED)]
     assert overfull(view_of(*fits, half("t3", TASK_STATE_FAILED))) == []
-    assert overfull(view_of(*fits, half("t3", TASK_STATE_READY))) == ["node n1 is overfull"]
+    assert overfull(view_of(*fits, half("t3", TASK_STATE_READY))) == ["node n1 is overcommitted"]
 
 
-def test_a_task_that_runs_elsewhere_is_misplaced_and_a_forgotten_one_is_not() -> None:
+def test_a_task_on_the_wrong_node_is_misplaced_but_a_deleted_task_is_not() -> None:
     view = view_of(half("t1", TASK_STATE_RUNNING))
     assert misplaced(view, {"n1": frozenset({"t1"}), "n2": frozenset({"gone"})}) == []
     assert misplaced(view, {"n2": frozenset({"t1"})}) == ["task t1 of node n1 runs on n2"]
 
 
 class Court:
-    """Two managers' stores and their judge."""
+    """The stores of two managers and their invariant checker."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()
@@ -116,7 +116,7 @@ def judged(act: Callable[[Court], None]) -> list[str]:
     return run(main, seed=1)
 
 
-def test_equal_managers_are_in_order() -> None:
+def test_managers_with_equal_state_pass() -> None:
     def act(court: Court) -> None:
         for machine in court.machines:
             machine.apply(1, entry("a", task("t1")))
@@ -129,23 +129,23 @@ def test_equal_managers_are_in_order() -> None:
     assert judged(act) == []
 
 
-def test_two_leaders_of_one_term_are_told() -> None:
+def test_two_leaders_in_one_term_are_reported() -> None:
     def act(court: Court) -> None:
         court.invariants.led("m1", 3)
         court.invariants.led("m2", 3)
 
-    assert judged(act) == ["m1 and m2 both led in term 3"]
+    assert judged(act) == ["m1 and m2 were both leader in term 3"]
 
 
-def test_another_entry_at_the_same_index_is_told() -> None:
+def test_a_different_entry_at_the_same_index_is_reported() -> None:
     def act(court: Court) -> None:
         court.machines[0].apply(1, entry("a"))
         court.machines[1].apply(1, entry("b"))
 
-    assert "m2 applied another entry 1 than others did" in judged(act)
+    assert "m2 applied a different entry at index 1" in judged(act)
 
 
-def test_other_bytes_at_the_same_index_are_told() -> None:
+def test_different_state_at_the_same_index_is_reported() -> None:
     def act(court: Court) -> None:
         court.machines[0].apply(1, entry("a", task("t1")))
         court.machines[1].apply(1, entry("a", task("t1")))
@@ -154,10 +154,10 @@ def test_other_bytes_at_the_same_index_are_told() -> None:
             for index in range(2, COMPARED_EVERY + 1):
                 machine.apply(index, entry("b"))
 
-    assert judged(act) == [f"m2 holds other bytes at index {COMPARED_EVERY} than others do"]
+    assert judged(act) == [f"m2 has divergent state at index {COMPARED_EVERY}"]
 
 
-def test_an_acknowledged_write_that_is_not_in_the_log_is_told() -> None:
+def test_an_acknowledged_write_that_is_not_in_the_log_is_reported() -> None:
     def act(court: Court) -> None:
         court.machines[0].apply(1, entry("a"))
         court.invariants.acknowledged("m2", 1, entry("b"))
@@ -165,7 +165,7 @@ def test_an_acknowledged_write_that_is_not_in_the_log_is_told() -> None:
     assert judged(act) == ["m2 acknowledged a write that is not entry 1"]
 
 
-def test_a_commit_that_takes_a_task_back_is_told() -> None:
+def test_a_commit_that_reverts_a_task_state_is_reported() -> None:
     def act(court: Court) -> None:
         court.machines[0].apply(1, entry("a", task("t1", state=TASK_STATE_RUNNING)))
         back = task("t1", state=TASK_STATE_READY)

@@ -1,4 +1,4 @@
-"""The judge of client histories, on histories whose verdict is known."""
+"""The linearizability checker, tested on histories with known results."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ GOOD = {
     "a read during a write sees the old": [write(1, 1, 4), read(None, 2, 3), read(1, 5, 6)],
     "a read during a write sees the new": [write(1, 1, 4), read(1, 2, 3), read(1, 5, 6)],
     "two writes at once, either is last": [write(1, 1, 4), write(2, 2, 3), read(1, 5, 6)],
-    "two keys know nothing of each other": [write(1, 1, 2, "a"), read(None, 3, 4, "b")],
+    "two keys are independent": [write(1, 1, 2, "a"), read(None, 3, 4, "b")],
     "an unknown write happened": [write(1, 1), read(1, 2, 3)],
     "an unknown write did not happen": [write(1, 1), read(None, 2, 3)],
     "an unknown write happened late": [write(1, 1), read(None, 2, 3), read(1, 4, 5)],
     "an unknown write was overwritten": [write(1, 1), write(2, 2, 3), read(2, 4, 5)],
-    "a swap met what it expected": [write(1, 1, 2), swap(1, 2, 1, 3, 4), read(2, 5, 6)],
-    "a swap met something else": [write(1, 1, 2), swap(7, 2, 1, 3, 4), read(1, 5, 6)],
+    "a swap finds the expected value": [write(1, 1, 2), swap(1, 2, 1, 3, 4), read(2, 5, 6)],
+    "a swap finds another value": [write(1, 1, 2), swap(7, 2, 1, 3, 4), read(1, 5, 6)],
     "an unknown swap took what an unknown write left": [
         write(1, 1),
         swap(1, 2, None, 2),
@@ -75,29 +75,29 @@ BAD = {
 
 
 @pytest.mark.parametrize("history", GOOD.values(), ids=GOOD)
-def test_what_one_register_could_have_answered_is_linearizable(history: list[Operation]) -> None:
+def test_valid_histories_are_linearizable(history: list[Operation]) -> None:
     assert why_not_linearizable(history) == ""
 
 
 @pytest.mark.parametrize("history", BAD.values(), ids=BAD)
-def test_what_no_register_could_have_answered_is_not(history: list[Operation]) -> None:
-    assert "no order explains" in why_not_linearizable(history)
+def test_invalid_histories_are_not_linearizable(history: list[Operation]) -> None:
+    assert "not linearizable" in why_not_linearizable(history)
 
 
-def test_the_verdict_names_the_operation_that_cannot_be_placed() -> None:
+def test_the_result_names_the_operation_that_cannot_be_ordered() -> None:
     why = why_not_linearizable([write(1, 1, 2), write(2, 3, 4), read(1, 5, 6)])
-    assert why == "no order explains: read k, invoked at 5, saw 1 at 6"
+    assert why == "not linearizable: read k, invoked at 5, saw 1 at 6"
 
 
-def test_a_long_history_of_many_clients_is_judged_in_no_time() -> None:
+def test_a_long_concurrent_history_is_checked_quickly() -> None:
     history = [write(n, n * 10, n * 10 + 35) for n in range(400)]
     history += [write(1000 + n, n * 40) for n in range(100)]
     history += [read(n, n * 10 + 36, n * 10 + 37) for n in range(0, 400, 40)]
-    assert "no order" in why_not_linearizable([*history, read(3, 9000, 9001)])
+    assert "not linearizable" in why_not_linearizable([*history, read(3, 9000, 9001)])
 
 
 def by_brute_force(history: Sequence[Operation]) -> bool:
-    """Try every order of every choice of unknown operations."""
+    """Try every order of every subset of the operations with unknown outcome."""
     known = [operation for operation in history if operation.is_known]
     unknown = [operation for operation in history if not operation.is_known]
     for chosen in range(1 << len(unknown)):
@@ -141,5 +141,5 @@ def histories(draw: st.DrawFn) -> list[Operation]:
 
 @settings(max_examples=400, deadline=None)
 @given(histories())
-def test_the_search_agrees_with_trying_every_order(history: list[Operation]) -> None:
+def test_the_search_agrees_with_brute_force(history: list[Operation]) -> None:
     assert (why_not_linearizable(history) == "") == by_brute_force(history)

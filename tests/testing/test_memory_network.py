@@ -17,7 +17,7 @@ Story = list[tuple[str, float]]
 
 
 class Wire:
-    """A network with hosts a and b, a connection from a to b, and what b saw of it."""
+    """A network with hosts a and b, a connection from a to b, and the messages b received."""
 
     def __init__(self, rng: random.Random) -> None:
         self.network = MemoryNetwork(rng)
@@ -52,7 +52,7 @@ def on_a_wire(test: Callable[[Wire], Awaitable[None]], seed: int = 1) -> None:
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.5])
-def test_messages_arrive_all_and_in_order_whatever_is_lost(loss: float) -> None:
+def test_all_messages_arrive_in_order_despite_packet_loss(loss: float) -> None:
     async def test(wire: Wire) -> None:
         wire.network.lose("a", "b", loss)
         for n in range(100):
@@ -79,7 +79,7 @@ def test_a_slow_link_delays_and_a_healed_one_does_not() -> None:
     on_a_wire(test)
 
 
-def test_what_a_short_cut_holds_back_arrives_when_it_heals() -> None:
+def test_messages_held_by_a_short_partition_arrive_when_it_heals() -> None:
     async def test(wire: Wire) -> None:
         wire.network.partition("a", "b")
         wire.a.send("held")
@@ -93,7 +93,7 @@ def test_what_a_short_cut_holds_back_arrives_when_it_heals() -> None:
 
 
 @pytest.mark.parametrize("one_way", [False, True])
-def test_a_long_cut_breaks_the_connection_on_both_sides(one_way: bool) -> None:
+def test_a_long_partition_breaks_the_connection_on_both_sides(one_way: bool) -> None:
     async def test(wire: Wire) -> None:
         cut_s = asyncio.get_running_loop().time()
         wire.network.partition("a", "b", one_way=one_way)
@@ -104,7 +104,7 @@ def test_a_long_cut_breaks_the_connection_on_both_sides(one_way: bool) -> None:
     on_a_wire(test)
 
 
-def test_a_one_way_cut_lets_the_other_way_through() -> None:
+def test_a_one_way_partition_does_not_block_the_other_direction() -> None:
     async def test(wire: Wire) -> None:
         wire.network.partition("b", "a", one_way=True)
         wire.a.send("passes")
@@ -125,7 +125,7 @@ def test_a_closed_connection_delivers_what_was_sent_before() -> None:
     on_a_wire(test)
 
 
-def test_a_crashed_host_is_noticed_by_silence() -> None:
+def test_a_crashed_host_is_detected_by_keepalive() -> None:
     async def test(wire: Wire) -> None:
         crashed_s = asyncio.get_running_loop().time()
         wire.network.crash("b")
@@ -135,7 +135,7 @@ def test_a_crashed_host_is_noticed_by_silence() -> None:
     on_a_wire(test)
 
 
-def test_a_host_that_is_back_soon_knows_none_of_its_connections() -> None:
+def test_a_restarted_host_resets_its_old_connections() -> None:
     async def test(wire: Wire) -> None:
         crashed_s = asyncio.get_running_loop().time()
         wire.network.crash("b")
@@ -143,17 +143,17 @@ def test_a_host_that_is_back_soon_knows_none_of_its_connections() -> None:
         wire.network.restart("b")
         await asyncio.sleep(60)
         assert crashed_s + 1 < wire.closed_s["a"] < crashed_s + 1.1
-        with pytest.raises(ConnectFailed, match="nothing listens"):
+        with pytest.raises(ConnectFailed, match="refused"):
             await wire.network.connect("a", "b:1")
 
     on_a_wire(test)
 
 
-def test_connecting_through_a_cut_fails_after_a_while() -> None:
+def test_connecting_through_a_partition_times_out() -> None:
     async def test(wire: Wire) -> None:
         began_s = asyncio.get_running_loop().time()
         wire.network.partition("a", "b")
-        with pytest.raises(ConnectFailed, match="does not answer"):
+        with pytest.raises(ConnectFailed, match="timed out"):
             await wire.network.connect("a", "b:1")
         assert asyncio.get_running_loop().time() == began_s + CONNECT_TIMEOUT_S
 

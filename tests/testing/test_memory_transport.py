@@ -60,7 +60,7 @@ def test_a_partition_breaks_a_stream_on_both_sides_after_detection() -> None:
     while_serving(test)
 
 
-def test_a_stream_hangs_through_a_short_partition_and_goes_on() -> None:
+def test_a_call_fails_during_a_partition_and_succeeds_after_it_heals() -> None:
     async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
         network.partition("m1", "w1", one_way=True)
         async with asyncio.TaskGroup() as group:
@@ -74,7 +74,7 @@ def test_a_stream_hangs_through_a_short_partition_and_goes_on() -> None:
     while_serving(test)
 
 
-def test_a_server_that_loses_power_is_noticed_by_silence() -> None:
+def test_a_server_power_loss_is_detected_by_keepalive() -> None:
     async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
@@ -88,7 +88,7 @@ def test_a_server_that_loses_power_is_noticed_by_silence() -> None:
     while_serving(test)
 
 
-def test_a_daemon_that_ends_is_noticed_at_once() -> None:
+def test_a_daemon_exit_is_detected_immediately() -> None:
     async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
@@ -102,7 +102,7 @@ def test_a_daemon_that_ends_is_noticed_at_once() -> None:
     while_serving(test)
 
 
-def test_a_deadline_counts_while_nobody_answers() -> None:
+def test_a_deadline_expires_while_connecting() -> None:
     async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
         network.partition("m1", "w1")
         error = await raised_by(stub.GetNode(GetNodeRequest(), timeout=GRPC_CONNECT_S / 2))

@@ -8,7 +8,7 @@ from swarmpy.testing.clock import EPOCH_S, VirtualClock
 from swarmpy.testing.virtual_loop import Deadlock, run
 
 
-def test_an_hour_of_sleep_takes_no_time_and_ends_at_the_hour() -> None:
+def test_sleeping_advances_virtual_time_without_waiting() -> None:
     async def main(_rng: random.Random) -> float:
         await asyncio.sleep(3600)
         return asyncio.get_running_loop().time()
@@ -16,7 +16,7 @@ def test_an_hour_of_sleep_takes_no_time_and_ends_at_the_hour() -> None:
     assert run(main, seed=1) == 3600.0
 
 
-def test_a_deadlock_names_who_waits_and_where() -> None:
+def test_a_deadlock_reports_the_blocked_tasks_and_their_locations() -> None:
     async def wait_for_godot(never: asyncio.Event) -> None:
         await never.wait()
 
@@ -48,7 +48,7 @@ def test_a_socket_is_refused() -> None:
         run(main, seed=1)
 
 
-def test_a_set_of_tasks_is_walked_in_the_order_they_were_made() -> None:
+def test_a_set_of_tasks_iterates_in_creation_order() -> None:
     async def main(_rng: random.Random) -> list[str]:
         ended: list[str] = []
 
@@ -75,7 +75,7 @@ def test_a_set_of_tasks_is_walked_in_the_order_they_were_made() -> None:
     assert run(main, seed=1) == ["0", "1", "2", "3", "4"]
 
 
-def test_skew_moves_the_wall_clock_and_no_timeout() -> None:
+def test_skew_shifts_the_wall_clock_but_not_monotonic_time() -> None:
     async def main(_rng: random.Random) -> tuple[float, float]:
         clock = VirtualClock(asyncio.get_running_loop(), skew_s=-30.0)
         await clock.sleep(5)

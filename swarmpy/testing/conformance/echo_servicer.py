@@ -68,7 +68,7 @@ class Servicer(ControlServicer, DispatcherServicer):
             at_ms = message.heartbeat.sent_at_ms
             yield ManagerMessage(acknowledged=StatusAck(sequence=at_ms))
 
-    async def AttachExec(  # type: ignore[override]  # uses write()
+    async def AttachExec(  # type: ignore[override]  # noqa: N802 - uses write()
         self, outputs: AsyncIterator[ExecOutput], context: Any
     ) -> None:
         async for output in outputs:
