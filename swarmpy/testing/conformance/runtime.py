@@ -148,15 +148,15 @@ async def every_call_may_be_repeated(bench: Bench) -> None:
 
 
 async def a_task_that_is_not_here_is_no_surprise(bench: Bench) -> None:
-    assert await bench.runtime.inspect("nobody") is None
-    await bench.runtime.stop("nobody", 1)
-    await bench.runtime.remove("nobody")
-    assert (await bench.runtime.wait("nobody")).code == KILLED
-    assert [one async for one in bench.runtime.health("nobody")] == []
-    await refuses(EngineUnavailable, bench.runtime.start("nobody"))
-    await refuses(EngineUnavailable, bench.runtime.usage("nobody"))
-    await refuses(EngineUnavailable, bench.lines("nobody", options()))
-    await refuses(WrongState, bench.run("nobody", "echo", "hi"))
+    assert await bench.runtime.inspect("missing") is None
+    await bench.runtime.stop("missing", 1)
+    await bench.runtime.remove("missing")
+    assert (await bench.runtime.wait("missing")).code == KILLED
+    assert [one async for one in bench.runtime.health("missing")] == []
+    await refuses(EngineUnavailable, bench.runtime.start("missing"))
+    await refuses(EngineUnavailable, bench.runtime.usage("missing"))
+    await refuses(EngineUnavailable, bench.lines("missing", options()))
+    await refuses(WrongState, bench.run("missing", "echo", "hi"))
 
 
 async def an_exit_code_is_told_and_the_container_stays(bench: Bench) -> None:
