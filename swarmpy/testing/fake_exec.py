@@ -27,4 +27,4 @@ async def run_fake(
         case ["sh", "-c", line] if line.startswith("exit "):
             yield ExecOutput(exited=True, exit_code=int(line.removeprefix("exit ")))
         case program:
-            raise TaskRefused(f"command not found: {' '.join(program)!r}")
+            raise TaskRefused(f"no program {' '.join(program)!r} in the fake runtime")

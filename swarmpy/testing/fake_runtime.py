@@ -270,7 +270,7 @@ class FakeRuntime:
 
     def _check(self) -> None:
         if not self.available:
-            raise EngineUnavailable(f"the engine of {self._node_id} is not responding")
+            raise EngineUnavailable(f"the engine of {self._node_id} does not answer")
 
     def _of(self, task_id: str) -> list[FakeContainer]:
         return [one for (key, _), one in self._containers.items() if key == task_id]

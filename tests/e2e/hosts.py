@@ -247,8 +247,7 @@ def down() -> None:
         Host(number).remove()
     run("ip", "netns", "del", FABRIC, check=False)
     for tunnel in Path("/run/netns").glob("swarmpy-*"):
-        # no longer a mount: its host was removed
-        if tunnel.stat().st_dev == tunnel.parent.stat().st_dev:
+        if tunnel.stat().st_dev == tunnel.parent.stat().st_dev:  # a file: its host is gone
             tunnel.unlink()
     mounted = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     for path in sorted((path for path in mounted if path.startswith(f"{ROOT}/")), reverse=True):

@@ -100,7 +100,7 @@ def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
         lines = swarm.swarmpy(1, "node", "ls").stdout.splitlines()
         return [word for line in lines for word in line.split() if word in {"alive", "dead"}]
 
-    until(lambda: column() == ["alive"] * 3, 20, "all nodes are alive")
+    until(lambda: column() == ["alive"] * 3, 20, "all know each other")
     assert "6 of 6 ways" in swarm.swarmpy(1, "net", "doctor").stdout
     with stopped(gossip_of(swarm, 3)):
         until(lambda: column().count("dead") == 1, 20, "the others declare it dead")
