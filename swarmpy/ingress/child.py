@@ -1,4 +1,4 @@
-"""One life of a worker, as its daemon holds it."""
+"""The daemon's handle on one worker process."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from swarmpy.rpc.child_process import child_process
 from swarmpy.rpc.frames import put_frame, read_frame
 
 MESSAGE_MAX_BYTES: Final = 256 << 20
-"""Tables of 10,000 routes have some megabytes."""
+"""A table of 10,000 routes takes several megabytes."""
 FULL_S: Final = 0.01
 
 
 class Child:
-    """What can be done with it while it runs."""
+    """The control channel to a running worker."""
 
     def __init__(
         self, end: socket.socket, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -36,12 +36,12 @@ class Child:
         writer.transport.set_write_buffer_limits(0)
 
     async def send(self, order: IngressOrder) -> None:
-        """Let it obey. Raises OSError: it has ended."""
+        """Send a command. Raises OSError if the worker has exited."""
         put_frame(self._writer, order, MESSAGE_MAX_BYTES)
         await self._writer.drain()
 
     async def listen(self, ports: Sequence[tuple[Port, socket.socket]], log_every: int) -> None:
-        """Give it a copy of sockets to take clients from. Raises OSError: it has ended."""
+        """Pass copies of listening sockets to the worker. Raises OSError if it has exited."""
         listeners = [
             IngressListener(port=port.number, tls=port.is_tls, proxies=port.proxies)
             for port, _ in ports
@@ -49,7 +49,7 @@ class Child:
         order = IngressOrder(listeners=IngressListeners(listeners=listeners, log_every=log_every))
         data = order.SerializeToString()
         frame = struct.pack(">I", len(data)) + data
-        # Descriptors go beside the bytes, which a stream cannot do: nothing else may be under way.
+        # A stream cannot carry descriptors, so send on the raw socket once the stream is drained.
         while True:
             await self._writer.drain()
             try:
@@ -61,12 +61,12 @@ class Child:
                 return
 
     async def read(self) -> IngressNews:
-        """Return what it tells next. Raises IncompleteReadError, OSError when it has ended."""
+        """Return the next message. Raises IncompleteReadError or OSError if the worker exited."""
         return await read_frame(self._reader, IngressNews, MESSAGE_MAX_BYTES)
 
 
 @asynccontextmanager
 async def child() -> AsyncIterator[Child]:
-    """Start a worker for the length of a block; when it ends before, its pipe is closed."""
+    """Run a worker for the duration of the block. If it exits early, its pipe is closed."""
     async with child_process("swarmpy.ingress.worker") as (end, reader, writer):
         yield Child(end, reader, writer)

@@ -1,4 +1,4 @@
-"""Asks tasks whether they are well: once for the node, not once for each worker."""
+"""Active health checks of upstreams. They run once per node, not once per worker."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from swarmpy.task_group import TaskGroup
 EVERY_S: Final = 5.0
 TIMEOUT_S: Final = 2.0
 FAILURES_MAX: Final = 2
-"""In a row, before a task gets no more requests; one success brings it back."""
+"""Consecutive failures that mark an upstream unhealthy. One success marks it healthy again."""
 AT_ONCE: Final = 64
 
 
 class Checks:
-    """Which upstreams of a table fail their health check."""
+    """Tracks which upstreams of a routing table fail their health check."""
 
     def __init__(self, clock: Clock, tell: Callable[[frozenset[str]], Awaitable[None]]) -> None:
-        """`tell` hears the ids whenever they are others."""
+        """`on_change` is called with the ids of the unhealthy upstreams whenever they change."""
         self._clock = clock
         self._tell = tell
         self._asked: dict[str, tuple[Upstream, HttpAction]] = {}
@@ -33,7 +33,7 @@ class Checks:
         self._places = asyncio.Semaphore(AT_ONCE)
 
     def follow(self, table: IngressTable) -> None:
-        """Ask the tasks of these pools from now on."""
+        """Check the upstreams of this table from now on."""
         self._asked = {
             upstream.id: (upstream, pool.policy.health_check)
             for pool in table.pools.values()
@@ -42,7 +42,7 @@ class Checks:
         }
 
     async def run(self) -> None:
-        """Ask all of them every 5 seconds until cancelled."""
+        """Check every upstream every 5 seconds until cancelled."""
         told: frozenset[str] = frozenset()
         while True:
             asked = self._asked
@@ -63,7 +63,7 @@ class Checks:
                 async with asyncio.timeout(TIMEOUT_S):
                     why = await http_get(upstream.host, upstream.port, action)
             except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
-                why = "no answer"
+                why = "no response"
         if why:
             self._failures[upstream.id] += 1
         else:

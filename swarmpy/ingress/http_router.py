@@ -1,4 +1,4 @@
-"""The ingress router of a node: holds the sockets, keeps workers running, tells them the table."""
+"""A node's ingress router: owns the listening sockets, supervises workers, sends them the table."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 FOLLOW_S: Final = 2.0
-"""A worker that needs longer for a table is not waited for: tasks that leave wait for this."""
+"""How long to wait for a worker to apply a table. Bounded because stopping tasks wait for it."""
 CLOSE_S: Final = 10.0
 LOG_EVERY: Final = 100
 
 
 class HttpRouter:
-    """Implements `seams.Ingress`. One task calls `start` and `close`."""
+    """Implements the `Ingress` interface. Call `start` and `close` from the same asyncio task."""
 
     def __init__(
         self, ports: Sequence[Port], clock: Clock, *, workers: int = 1, log_every: int = LOG_EVERY
     ) -> None:
-        """Of so many requests that do not fail, one is logged."""
+        """One in `log_every` successful requests is written to the access log."""
         self._ports = ports
         self._clock = clock
         self._workers = workers
@@ -46,7 +46,7 @@ class HttpRouter:
         self._running = AsyncExitStack()
 
     async def start(self) -> None:
-        """Start the workers; ports open when there is a table."""
+        """Start the workers. Ports are opened when the first table is installed."""
         tasks = await self._running.enter_async_context(TaskGroup())
         tls_port = next((port.number for port in self._ports if port.is_tls), 443)
         self._posts = [Post(self._clock, self._log_every, tls_port) for _ in range(self._workers)]
@@ -74,10 +74,10 @@ class HttpRouter:
             async with asyncio.timeout(FOLLOW_S):
                 await post.follow(table)
         except TimeoutError:
-            log.warning("ingress_worker_late", table=table.version)
+            log.warning("ingress_table_update_timed_out", table=table.version)
 
     async def _open_ports(self) -> None:
-        """Open those that are not, also when another program had one the last time."""
+        """Open the ports that are still closed, including those that were in use last time."""
         self._closed = {}
         for port in self._ports:
             if port in self._sockets:
@@ -105,13 +105,13 @@ class HttpRouter:
     async def close(self) -> None:
         for sockets in self._sockets.values():
             for sock in sockets:
-                sock.close()  # from now on clients are refused, and try another node
+                sock.close()  # new clients are now refused and try another node
         self._sockets.clear()
         try:
             async with asyncio.timeout(CLOSE_S), TaskGroup() as tasks:
                 for post in self._posts:
                     tasks.create_task(post.leave())
         except TimeoutError:
-            log.warning("ingress_requests_cut", after_s=CLOSE_S)
+            log.warning("ingress_drain_timed_out", after_s=CLOSE_S)
         self._posts = []
         await self._running.aclose()

@@ -1,4 +1,4 @@
-"""Shows Prometheus what the ingress router of this node counts."""
+"""Exports the ingress router's counters to Prometheus."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ _BOUNDS: Final = (*(f"{bound:g}" for bound in DURATIONS_S), "+Inf")
 
 
 class IngressMetrics(Collector):
-    """Asks the router whenever somebody looks, from whatever thread."""
+    """Requests a report from the router on each scrape. Can be called from any thread."""
 
     def __init__(self, ingress: Ingress, loop: asyncio.AbstractEventLoop) -> None:
-        """`loop` is the one that the router runs in."""
+        """`loop` is the event loop that runs the router."""
         self._ingress = ingress
         self._loop = loop
 
     def describe(self) -> Iterator[Metric]:
-        """Return what there is without asking anybody."""
+        """Describe the metrics without querying the router."""
         return metrics_of(IngressReport())
 
     def collect(self) -> Iterator[Metric]:
-        """Return nothing when the router does not answer: a gap says more than zeros."""
+        """Return the metrics, or none on timeout: a gap is less misleading than zeros."""
         asking = asyncio.run_coroutine_threadsafe(self._ingress.report(), self._loop)
         try:
             return metrics_of(asking.result(TIMEOUT_S))
@@ -47,26 +47,26 @@ class IngressMetrics(Collector):
 
 
 def metrics_of(report: IngressReport) -> Iterator[Metric]:
-    """Yield what a router counts, as Prometheus calls it."""
+    """Convert a report to Prometheus metric families."""
     requests = CounterMetricFamily(
         "swarmpy_ingress_requests",
-        "HTTP requests answered, by service and class of the status; without a service, "
-        "by the router itself.",
+        "HTTP requests by service and status class. The service is empty for responses "
+        "that the router generated itself.",
         labels=["service", "code"],
     )
     durations = HistogramMetricFamily(
         "swarmpy_ingress_request_duration_seconds",
-        "From the head of a request to the end of its answer.",
+        "Time from the request head to the end of the response.",
         labels=["service"],
     )
     retries = CounterMetricFamily(
         "swarmpy_ingress_retries",
-        "Requests that were sent to another task, because one did not answer.",
+        "Requests that were retried because a task did not respond.",
         labels=["service"],
     )
     ejected = GaugeMetricFamily(
         "swarmpy_ingress_ejected_endpoints",
-        "Tasks that get no requests now, because they fail.",
+        "Tasks that are currently ejected or unhealthy.",
         labels=["service"],
     )
     for one in report.services:
@@ -77,6 +77,6 @@ def metrics_of(report: IngressReport) -> Iterator[Metric]:
         retries.add_metric([one.name], one.retries)
         ejected.add_metric([one.name], one.ejected)
     connections = GaugeMetricFamily(
-        "swarmpy_ingress_connections_open", "Clients that are connected now.", report.connections
+        "swarmpy_ingress_connections_open", "Open client connections.", report.connections
     )
     yield from (requests, durations, retries, ejected, connections)

@@ -1,7 +1,7 @@
-"""The sockets that clients reach: one for each worker and port, held here for as long as it serves.
+"""Opens the listening sockets, one per worker and port. The daemon keeps them open.
 
-The kernel spreads new clients over all sockets of a port. A worker has only a copy, so when it
-dies nobody is refused: whoever has come waits in the socket for the next worker.
+The kernel spreads new connections over the sockets of a port. A worker only has a copy, so no
+connection is refused when it dies: clients wait in the backlog for its replacement.
 """
 
 from __future__ import annotations
@@ -14,27 +14,29 @@ from typing import Final
 from swarmpy.observe.port_holder import port_holder
 
 WAITING_MAX: Final = 4096
-"""Clients that nobody has taken in yet."""
+"""Maximum number of connections waiting to be accepted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """A port that answers on every address of the node, or on one."""
+    """A port to listen on, at one address of the node or at all of them."""
 
     number: int
     is_tls: bool = False
     proxies: tuple[str, ...] = ()
-    """Ranges of addresses: who comes from there says by PROXY protocol whom it speaks for."""
+    """Address ranges of trusted proxies. Connections from them start with a PROXY
+    protocol header.
+    """
     host: str = ""
-    """Empty is every address, IPv6 too where there is any."""
+    """Empty means all addresses, including IPv6 if available."""
 
     @property
     def address(self) -> str:
-        return f"{self.host or '0.0.0.0'}:{self.number}"  # noqa: S104  what it says
+        return f"{self.host or '0.0.0.0'}:{self.number}"  # noqa: S104  only for display
 
 
 def opened(port: Port, copies: int) -> list[socket.socket]:
-    """Return listening sockets that share a port. Raises OSError: somebody else has it."""
+    """Return listening sockets that share a port. Raises OSError if the port is unavailable."""
     host = port.host or ("::" if socket.has_dualstack_ipv6() else "0.0.0.0")  # noqa: S104
     _check_free(host, port.number)
     sockets: list[socket.socket] = []
@@ -50,16 +52,16 @@ def opened(port: Port, copies: int) -> list[socket.socket]:
 
 
 def why_closed(port: Port, error: OSError) -> str:
-    """Say it for people."""
+    """Return a message that explains why the port could not be opened."""
     if error.errno == errno.EADDRINUSE:
         return f"port {port.number}/tcp is in use by {port_holder(port.number)}"
     if error.errno in {errno.EACCES, errno.EPERM}:
-        return f"port {port.number} is only for root: choose one above 1023"
+        return f"port {port.number} requires root: choose a port above 1023"
     return f"port {port.number} cannot be opened: {error.strerror}"
 
 
 def _check_free(host: str, port: int) -> None:
-    """Raise OSError if anybody listens: a shared port would be shared with another router, too."""
+    """Raise OSError if the port is in use. SO_REUSEPORT would share it with another router."""
     _socket(host, port, is_shared=False).close()
 
 

@@ -1,4 +1,4 @@
-"""A place for one worker: whoever fills it is told everything, and is replaced when it dies."""
+"""Supervises one worker: restarts it when it exits and sends each new worker the full state."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ log = structlog.get_logger()
 RESTART_MIN_S: Final = 0.05
 RESTART_MAX_S: Final = 5.0
 STEADY_S: Final = 30.0
-"""Who lived for so long did not die of how it was started."""
+"""A worker that ran this long did not fail at startup, so the restart backoff is reset."""
 REPORT_S: Final = 1.0
 
 
 class Post:
-    """What its worker must know, and what it has told."""
+    """Holds the state that a worker needs and the counters that it has reported."""
 
     def __init__(self, clock: Clock, log_every: int, tls_port: int) -> None:
         self._clock = clock
@@ -49,22 +49,22 @@ class Post:
         self._child: Child | None = None
         self._heard = asyncio.Condition()
         self._giving = asyncio.Lock()
-        """A new worker gets each socket once."""
+        """Ensures that a new worker receives each socket exactly once."""
         self._version: int | None = None
-        """Of the table that is followed."""
+        """Version of the table that the worker has applied."""
         self._answered = 0
-        """Of the newest table without requests from before it."""
+        """Newest table version for which no request is waiting on a removed upstream."""
         self._counted = IngressReport()
-        """By the worker, as far as it was asked."""
+        """The current worker's last report."""
         self._before = IngressReport()
-        """By the workers before it."""
+        """Sum of the reports of earlier workers."""
         self._reports = 0
         self._is_leaving = False
 
-    # --- orders
+    # --- commands
 
     async def listen(self, port: Port, sock: socket.socket) -> None:
-        """Take clients from one more socket."""
+        """Accept connections on an additional socket."""
         async with self._giving:
             self._ports.append((port, sock))
             if self._child is not None:
@@ -72,25 +72,25 @@ class Post:
                     await self._child.listen([(port, sock)], self._log_every)
 
     async def follow(self, table: IngressTable) -> None:
-        """Return when a worker follows the table."""
+        """Send the table and wait until a worker has applied it."""
         before, self._table = self._table, table
         await self._send(self._news_since(before))
         async with self._heard:
             await self._heard.wait_for(lambda: self._version == table.version)
 
     async def answered(self) -> None:
-        """Return when nobody waits for a task that is not in the table; a dead worker owes none."""
+        """Wait until no request awaits a response from a removed upstream, or the worker exits."""
         version = self._table.version
         async with self._heard:
             await self._heard.wait_for(lambda: self._answered >= version or not self._child)
 
     async def set_unhealthy(self, ids: Collection[str]) -> None:
-        """Let these be asked only when nobody else is left."""
+        """Mark upstreams as unhealthy. They are used only if no other is available."""
         self._unhealthy = ids
         await self._send(IngressOrder(health=IngressHealth(unhealthy=ids)))
 
     async def report(self) -> IngressReport:
-        """Return what all workers of this place have counted, as far as they have told."""
+        """Return the sum of the counters reported by the current and all earlier workers."""
         if self._child is not None:
             wanted = self._reports + 1
             with contextlib.suppress(TimeoutError):
@@ -100,7 +100,7 @@ class Post:
         return sum_of([self._before, self._counted])
 
     async def leave(self) -> None:
-        """Return when the requests under way are done; nobody takes this place any more."""
+        """Wait for requests in flight to finish. The worker is not restarted afterwards."""
         self._is_leaving = True
         await self._send(IngressOrder(drain=IngressDrain()))
         async with self._heard:
@@ -111,13 +111,13 @@ class Post:
 
     async def _send(self, order: IngressOrder) -> None:
         if self._child is not None:
-            with contextlib.suppress(OSError):  # the next worker is told everything
+            with contextlib.suppress(OSError):  # the next worker receives the full state
                 await self._child.send(order)
 
     # --- the worker
 
     async def run(self) -> None:
-        """Keep a worker here until cancelled, or until `leave`."""
+        """Keep a worker running until cancelled or drained."""
         pause_s = RESTART_MIN_S
         while not self._is_leaving:
             began = self._clock.monotonic()
@@ -126,7 +126,7 @@ class Post:
                     await self._serve(worker)
             except (OSError, InvalidInput, asyncio.IncompleteReadError) as error:
                 if not self._is_leaving:
-                    log.warning("ingress_worker_ended", why=str(error) or type(error).__name__)
+                    log.warning("ingress_worker_exited", why=str(error) or type(error).__name__)
             if self._clock.monotonic() - began > STEADY_S:
                 pause_s = RESTART_MIN_S
             if not self._is_leaving:
@@ -134,11 +134,11 @@ class Post:
             pause_s = min(2 * pause_s, RESTART_MAX_S)
 
     async def _serve(self, worker: Child) -> None:
-        """Tell a new worker everything, then hear it until it ends."""
+        """Send a new worker the full state, then handle its messages until it exits."""
         try:
             async with self._giving:
                 self._child = worker
-                # The table first: who came while nobody was here must not find it empty.
+                # Send the table first, or clients in the backlog would be served from an empty one.
                 await worker.send(
                     IngressOrder(change=change(IngressTable(), self._table, self._tls_port))
                 )
@@ -160,7 +160,7 @@ class Post:
             case "followed":
                 self._version = news.followed.version
                 if news.followed.refusal:
-                    log.error("ingress_table_not_read", why=news.followed.refusal)
+                    log.error("ingress_table_invalid", why=news.followed.refusal)
             case "answered":
                 self._answered = news.answered.version
             case "report":
@@ -180,4 +180,4 @@ def _log(told: IngressRequests) -> None:
         fields = {field.name: value for field, value in one.ListFields()}
         log.info("http_request", **fields)
     if told.untold:
-        log.warning("http_requests_untold", count=told.untold)
+        log.warning("access_log_entries_dropped", count=told.untold)

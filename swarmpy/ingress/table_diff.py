@@ -1,4 +1,4 @@
-"""What a worker must be told so that it follows another table."""
+"""Computes the difference between two routing tables, for sending to a worker."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarmpy.pb.ingress_local_pb2 import IngressChange
 
 
 def change(before: IngressTable, after: IngressTable, tls_port: int = 443) -> IngressChange:
-    """Return what differs. What is the same object in both tables is not looked into."""
+    """Return the difference. Objects shared by both tables are not compared field by field."""
     gone, places = _moved(before.routes, after.routes)
     has_certificates = before.certificates != after.certificates
     return IngressChange(
@@ -31,13 +31,13 @@ def change(before: IngressTable, after: IngressTable, tls_port: int = 443) -> In
 
 
 def _moved(old: Sequence[HttpRoute], new: Sequence[HttpRoute]) -> tuple[list[int], list[int]]:
-    """Return the places in `old` of routes that are to go, and those in `new` of others to come."""
+    """Return the indexes of removed routes in `old` and of added routes in `new`."""
     first = _alike(old, new)
     last = _alike(reversed(old[first:]), reversed(new[first:]))
     old, new = old[first : len(old) - last], new[first : len(new) - last]
     kept = {id(route) for route in old} & {id(route) for route in new}
     if [one for one in old if id(one) in kept] != [one for one in new if id(one) in kept]:
-        kept.clear()  # they are in another order
+        kept.clear()  # the order changed, so replace them all
     return (
         [place for place, route in enumerate(old, first) if id(route) not in kept],
         [place for place, route in enumerate(new, first) if id(route) not in kept],
@@ -45,7 +45,7 @@ def _moved(old: Sequence[HttpRoute], new: Sequence[HttpRoute]) -> tuple[list[int
 
 
 def _alike(routes: Iterable[HttpRoute], others: Iterable[HttpRoute]) -> int:
-    """Return with how many of the same routes both begin."""
+    """Return the number of equal routes at the start of both sequences."""
     count = 0
     for one, other in zip(routes, others, strict=False):
         if one != other:

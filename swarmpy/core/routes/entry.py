@@ -1,4 +1,4 @@
-"""What a router is told of one route: what it asks for, and the tasks behind it."""
+"""Converts a route to routing table entries, with the upstream pools behind it."""
 
 from __future__ import annotations
 
@@ -13,18 +13,19 @@ from swarmpy.pb.objects_pb2 import Route
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A route as it stands in the table, at one of the places where it is tried."""
+    """A route at one rank in the table."""
 
     rank: Rank
     route: HttpRoute
     to_tls: HttpRoute | None
-    """Sends plain requests to what answers https alone. It comes after all other routes: whoever
-    wants the plain requests has them."""
+    """Redirects HTTP requests for an HTTPS-only route. It ranks after all other routes, so a route
+    that matches HTTP takes precedence.
+    """
     pools: Sequence[tuple[str, UpstreamPool]]
-    """With their ids."""
+    """Pairs of pool id and pool."""
 
     def ranked(self) -> Iterator[tuple[tuple[bool, Rank], HttpRoute]]:
-        """Yield both routes, each with what the table is sorted by."""
+        """Yield the route and its redirect, each with its sort key."""
         yield (False, self.rank), self.route
         if self.to_tls is not None:
             yield (True, self.rank), self.to_tls
@@ -35,8 +36,7 @@ def entries_of(
 ) -> Iterator[Entry]:
     """Yield the entries of a route.
 
-    A share of the requests whose tasks are all gone is the others': only a route without any
-    task at all leads nowhere.
+    The share of a backend without tasks goes to the other backends.
     """
     found = [*_pools(row, services, node_id)]
     mirrors = [
@@ -73,7 +73,7 @@ def _to_tls(route: HttpRoute) -> HttpRoute | None:
 def _pools(
     route: Route, services: Mapping[str, ServiceEndpoints], node_id: str
 ) -> Iterator[tuple[UpstreamPool, int]]:
-    """Yield who answers for a route, and each one's weight."""
+    """Yield each pool of a route with its weight."""
     found = [
         (_pool(route, backend, services[backend.service], node_id), weight)
         for backend, weight in weighted(route.spec.backends)
@@ -84,7 +84,7 @@ def _pools(
 
 
 def weighted(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]:
-    """Return the backends that answer; without any weight all get the same share."""
+    """Return the backends that serve traffic. If none has a weight, they share equally."""
     if not any(one.weight for one in backends):
         return [(one, 1) for one in backends if not one.mirror_percent]
     return [(one, one.weight) for one in backends if one.weight]
@@ -93,8 +93,9 @@ def weighted(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]
 def _pool(
     route: Route, backend: RouteBackend, told: ServiceEndpoints, node_id: str
 ) -> UpstreamPool:
-    """Return the tasks behind one port. Routes that ask for nothing special share them, and what
-    routers learn of them.
+    """Return the pool for one service port.
+
+    Routes without a policy share the pool, and therefore its upstream statistics.
     """
     port = backend.port_name or str(backend.port)
     pool_id = f"{told.id}:{port}"
@@ -123,7 +124,7 @@ def _upstreams(told: ServiceEndpoints, wanted: RouteBackend, node_id: str) -> It
 
 
 def _upstream(backend: Backend, node_id: str) -> Upstream:
-    """A task of this node is reached at its own address, where it has one."""
+    """Return the upstream. A local task is reached at its own address, if it has one."""
     host, port = backend.host, backend.port
     if node_id and backend.node_id == node_id and backend.address:
         host, port = backend.address, backend.target

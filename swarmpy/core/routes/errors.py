@@ -1,10 +1,10 @@
-"""What is no HTTP, or more of it than anybody needs."""
+"""The error for HTTP messages that are invalid or exceed a limit."""
 
 from __future__ import annotations
 
 
 class Malformed(Exception):
-    """Whoever sent it hears `status`; nothing of it may reach the other side."""
+    """The client receives `status`, and the message must not be forwarded."""
 
     def __init__(self, why: str, status: int = 400) -> None:
         super().__init__(why)

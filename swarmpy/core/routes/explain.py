@@ -1,4 +1,4 @@
-"""Says which route a request would take, and why no other: as the routers decide it."""
+"""Explains which route a URL matches, using the same matcher as the routers."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ PATHS_SHOWN = 5
 
 
 def explain_url(request: ExplainUrlRequest, table: IngressTable) -> UrlExplanation:
-    """Return what becomes of a request under this table. Raises InvalidInput: it has no host."""
+    """Explain how the table handles a request. Raises InvalidInput if the URL is invalid."""
     url = urlsplit(request.url if "://" in request.url else f"http://{request.url}")
     if url.scheme not in {"http", "https"} or not url.hostname:
         raise InvalidInput(
-            f"{request.url!r} is no URL, expected one like https://shop.example/cart",
-            remedy="write at least a host",
+            f"invalid URL {request.url!r}, expected a URL such as https://shop.example/cart",
+            remedy="include at least a host name",
         )
     host, path = host_of(url.hostname.encode()), path_of((url.path or "/").encode())
     headers = "\r\n".join(f"{name}: {value}" for name, value in request.headers.items())
@@ -43,9 +43,9 @@ def explain_url(request: ExplainUrlRequest, table: IngressTable) -> UrlExplanati
 def _wanting(
     table: IngressTable, scheme: str, asked: tuple[bytes, bytes, bytes, bytes, str]
 ) -> Iterator[HttpRoute]:
-    """Yield every route that wants the request, in order, with the match because of which.
+    """Yield each matching route in order, reduced to the match that applied.
 
-    `asked` is what a matcher is asked.
+    `query` holds the arguments of `Matcher.find`.
     """
     for route in table.routes:
         for match in route.matches:
@@ -59,23 +59,23 @@ def _wanting(
 
 
 def _fate(route: HttpRoute, explanation: UrlExplanation, scheme: str) -> str:
-    why = f"route {route.name} takes it, because of {in_words(route.matches[0])}"
+    why = f"route {route.name} matches {in_words(route.matches[0])}"
     if route.redirect_to_tls and scheme == "http":
-        return f"{why}, and sends the client to https"
+        return f"{why} and redirects to HTTPS"
     count = sum(len(pool.upstreams) for pool in explanation.pools)
     if any(one.HasField("redirect") for one in route.filters) and not count:
-        return f"{why}, and sends the client elsewhere"
+        return f"{why} and redirects the client"
     if not count:
-        return f"{why}, and answers 503: no task is ready behind it"
-    return f"{why}; {count} task{'s' * (count != 1)} may answer"
+        return f"{why} but returns 503: no task is ready"
+    return f"{why}; {count} task{'s' * (count != 1)} available"
 
 
 def _why_none(table: IngressTable, host: bytes, scheme: str) -> str:
-    """Name the nearest miss: what the routes of this host want instead."""
+    """Explain why no route matches, listing what the routes of this host do match."""
     name = host.decode()
     if not Matcher(map(rules_of, table.routes), scheme).knows(host):
         status = "421" if scheme == "https" else "404"
-        return f"no route names {name}: the answer is {status}"
+        return f"no route matches host {name}: the response is {status}"
     wants = dict.fromkeys(
         in_words(match)
         for route in table.routes
@@ -83,11 +83,11 @@ def _why_none(table: IngressTable, host: bytes, scheme: str) -> str:
         if Matcher([[Rule(HttpMatch(hosts=match.hosts))]]).knows(host)
     )
     shown = "; ".join(list(wants)[:PATHS_SHOWN])
-    return f"the answer is 404: routes of {name} want {shown}"
+    return f"the response is 404: the routes for {name} only match {shown}"
 
 
 def in_words(match: HttpMatch) -> str:
-    """Return what a match asks for, for people."""
+    """Describe a match for display."""
     kinds = {0: "", 1: " exactly", 2: " as text", 3: " as a pattern"}
     words = [" or ".join(match.hosts) or "any host"]
     if match.scheme:
@@ -103,7 +103,7 @@ def in_words(match: HttpMatch) -> str:
 
 
 def _shown(certificates: Sequence[ServerCertificate], host: str) -> str:
-    """Return for which hosts the certificate is that a client would see; "" for none."""
+    """Return the hosts of the certificate that a client would receive, or "" if none."""
     for wanted in (host, f"*.{host.partition('.')[2]}"):
         for one in certificates:
             if wanted in one.hosts and not one.tls_alpn_token:

@@ -1,4 +1,4 @@
-"""What a route does to its requests, in order: each filter changes them, or answers them."""
+"""The request filters of a route. Each modifies the request or returns a local reply."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
 
 
 class PrefixFilter(Filter):
-    """Takes text off the beginning of the path, then puts other text there."""
+    """Replaces a path prefix."""
 
     __slots__ = ("_gone", "_new")
 
     def __init__(self, gone: str | None, new: str) -> None:
-        """`gone`: None is whatever the route asked for."""
+        """If `old` is None, the path that the route matched is replaced."""
         self._gone = None if gone is None else gone.encode()
         self._new = new.rstrip("/").encode()
 
@@ -39,7 +39,7 @@ class PrefixFilter(Filter):
 
 
 class RedirectFilter(Filter):
-    """Sends the client to another URL."""
+    """Redirects the client to another URL."""
 
     __slots__ = ("_is_permanent", "_pattern", "_port", "_replacement", "_scheme")
 
@@ -66,14 +66,14 @@ class RedirectFilter(Filter):
         return Reply(self._status(request.method), b"Location: " + url + b"\r\n")
 
     def _status(self, method: bytes) -> int:
-        """Return one that lets the client repeat what it sent."""
+        """Return a redirect status that preserves the method and body."""
         if method in {b"GET", b"HEAD"}:
             return 301 if self._is_permanent else 302
         return 308 if self._is_permanent else 307
 
 
 class HeaderFilter(Filter):
-    """Sets and removes headers on both ways."""
+    """Sets and removes request and response headers."""
 
     __slots__ = ("_answer_gone", "_answer_lines", "_gone", "_lines")
 
@@ -93,7 +93,7 @@ class HeaderFilter(Filter):
 
 
 class RateFilter(Filter):
-    """Lets each client ask so often, and no more."""
+    """Limits the request rate of each client."""
 
     __slots__ = ("_limit",)
 
@@ -106,7 +106,7 @@ class RateFilter(Filter):
 
 
 class ClientFilter(Filter):
-    """Lets in clients from some addresses only."""
+    """Allows only clients in the given address ranges."""
 
     __slots__ = ("_ranges",)
 
@@ -118,7 +118,7 @@ class ClientFilter(Filter):
 
 
 class TextFilter(Filter):
-    """Answers everybody the same."""
+    """Responds to every request with a fixed text."""
 
     __slots__ = ("_text",)
 
@@ -130,10 +130,10 @@ class TextFilter(Filter):
 
 
 def filter_of(spec: HttpFilter) -> Filter:
-    """Return what a spec describes. Raises InvalidInput."""
+    """Build the filter for a spec. Raises InvalidInput."""
     which = spec.WhichOneof("filter")
     if which is None:
-        raise InvalidInput("a filter says nothing", remedy="say what it does, or remove it")
+        raise InvalidInput("filter has no known type", remedy="set its type or remove it")
     return _FILTERS[which](spec)
 
 
@@ -142,14 +142,14 @@ def _names(changes: Mapping[str, str]) -> frozenset[bytes]:
 
 
 def _lines(changes: Mapping[str, str]) -> bytes:
-    """Return lines for what is set; each ends in CR LF."""
+    """Return CRLF-terminated lines for the headers that have a value."""
     lines = []
     for name, value in sorted(changes.items()):
         line = f"{name}: {value}"
         if not line.isprintable():
             raise InvalidInput(
-                f"the header {line!r} cannot be sent, expected text in one line",
-                remedy="remove what cannot be printed",
+                f"invalid header {line!r}, expected a single line of text",
+                remedy="remove the unprintable characters",
             )
         if value:
             lines.append(line.encode() + b"\r\n")
@@ -157,7 +157,7 @@ def _lines(changes: Mapping[str, str]) -> bytes:
 
 
 def _references(replacement: str, groups: int) -> bytes:
-    """Return $1 and ${1} as RE2 writes them. A group that is not there is empty, as in Go."""
+    """Convert $1 and ${1} to RE2 syntax. As in Go, a missing group expands to nothing."""
 
     def written(found: re.Match[str]) -> str:
         number = int(found[1] or found[2])

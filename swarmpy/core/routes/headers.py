@@ -1,10 +1,9 @@
-"""Reads the header lines of a request: what they say about this hop, and which go on.
+"""Parses request headers and builds the forwarding headers.
 
-What a header line of a request means to a router; each line is read once and then known.
+Each header line is classified once and cached. Clients repeat the same lines, and a lookup costs a
+tenth of parsing.
 
-Clients send the same lines again and again, so looking one up takes a tenth of reading it.
-
-Tells tasks who really asked: what only the router may say, so that it can be believed.
+Forwarding headers sent by the client are dropped, so upstreams can trust the router's.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from swarmpy.core.routes.url import host_of
 
 
 class Forwarded:
-    """The header lines that are the same for all requests of one connection to one host."""
+    """The forwarding headers, which are the same for all requests of a connection to one host."""
 
     __slots__ = (
         "_authority",
@@ -33,7 +32,7 @@ class Forwarded:
     )
 
     def __init__(self, client: str, client_port: int, port: int, *, is_tls: bool) -> None:
-        """`port` is the one that the client reached."""
+        """`port` is the port that the client connected to."""
         self.client = client
         self.client_port = client_port
         self.port = port
@@ -44,10 +43,10 @@ class Forwarded:
         self._lines = b""
 
     def lines(self, authority: bytes) -> bytes:
-        """Return them, each ended by CR LF. `authority` is the Host header."""
+        """Return the CRLF-terminated header lines. `authority` is the Host header."""
         if authority != self._authority:
             client, scheme = self._client, self._scheme
-            # RFC 7239, 6: an address with colons stands in brackets and quotes.
+            # RFC 7239, 6: an IPv6 address is bracketed and quoted.
             node = b'"[%b]"' % client if ":" in self.client else client
             self._lines = (
                 b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
@@ -59,19 +58,19 @@ class Forwarded:
 
 
 PASS: Final = 0
-"""Goes on as it is."""
+"""Forwarded unchanged."""
 HOST: Final = 1
 LENGTH: Final = 2
 ENCODING: Final = 3
 CONNECTION: Final = 4
 UPGRADE: Final = 5
 DROP: Final = 6
-"""Means only this hop, or is what only the router may say."""
+"""A hop-by-hop header, or one that only the router may set."""
 
 TOKEN: Final = bytes(c for c in range(33, 127) if c not in b'"(),/:;<=>?@[\\]{}')
-"""What names and methods are made of (RFC 9110, 5.6.2)."""
+"""The characters of header names and methods (RFC 9110, 5.6.2)."""
 VALUE: Final = bytes([9, *range(32, 127), *range(128, 256)])
-"""What values are made of (RFC 9110, 5.5)."""
+"""The characters of header values (RFC 9110, 5.5)."""
 _LINE: Final = re.compile(rb"([%b]+):[%b]*" % (re.escape(TOKEN), re.escape(VALUE)))
 
 _SPECIAL: Final[dict[bytes, int]] = {
@@ -83,7 +82,7 @@ _SPECIAL: Final[dict[bytes, int]] = {
     b"keep-alive": DROP,
     b"proxy-connection": DROP,
     b"proxy-authorization": DROP,
-    b"proxy": DROP,  # CGI would take it for the proxy to use: httpoxy
+    b"proxy": DROP,  # CGI programs would use it as their proxy (httpoxy)
     b"te": DROP,
     b"http2-settings": DROP,
     b"forwarded": DROP,
@@ -94,16 +93,16 @@ _FORWARDED: Final = b"x-forwarded-"
 
 KNOWN_MAX: Final = 4096
 LINE_MAX_BYTES: Final = 512
-"""Longer ones are read each time: they are rarely the same."""
+"""Longer lines are not cached, because they rarely repeat."""
 
 
 class Meanings(dict[bytes, int]):
-    """A header line -> one of the above. Raises Malformed for what is no header line."""
+    """Maps a header line to its kind, such as PASS. Raises MalformedMessage for invalid lines."""
 
     def __init__(self) -> None:
         super().__init__()
         self._old: dict[bytes, int] = {}
-        """Not asked for since there were last too many: forgotten the next time."""
+        """The previous generation. Entries that are not used again are dropped at the next swap."""
 
     def __missing__(self, line: bytes) -> int:
         known = self._old.get(line, -1)
@@ -121,7 +120,7 @@ MEANINGS: Final = Meanings()
 
 
 def without(lines: bytes, names: frozenset[bytes]) -> bytes:
-    """Return header lines but those with one of the names, which are in lower case."""
+    """Remove the headers with the given lowercase names."""
     return b"\r\n".join(
         [line for line in lines.split(b"\r\n") if line.partition(b":")[0].lower() not in names]
     )
@@ -130,13 +129,13 @@ def without(lines: bytes, names: frozenset[bytes]) -> bytes:
 def _read(line: bytes) -> int:
     parts = _LINE.fullmatch(line)
     if parts is None:
-        raise Malformed("a header line has no name, or a control character within")
+        raise Malformed("header line has an invalid name or contains a control character")
     name = parts[1].lower()
     if name == b"expect" and line[7:].strip(b" \t").lower() != b"100-continue":
         raise Malformed("Expect is not 100-continue", 417)
     if name in _SPECIAL:
         return _SPECIAL[name]
-    # Backends that make variables of headers cannot tell X_Real_IP from X-Real-IP.
+    # Upstreams that turn headers into variables treat X_Real_IP as X-Real-IP.
     dashed = name.replace(b"_", b"-")
     return DROP if dashed in _SPECIAL or dashed.startswith(_FORWARDED) else PASS
 
@@ -147,24 +146,24 @@ LENGTH_DIGITS_MAX: Final = 18
 RECENT_MAX: Final = 1024
 RECENT_MAX_BYTES: Final = 1024
 HOPS_MAX: Final = 256
-"""Each may be as long as a head."""
+"""Kept small because each entry can be as large as a request head."""
 _COOKIES: Final = re.compile(rb"(?im)^cookie:[ \t]*([^\r]*)")
 _HOST_CHARACTERS: Final = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._:[]"
 NOT_TO_BE_NAMED: Final = frozenset(
     {b"host", b"content-length", b"transfer-encoding", b"cookie", b"authorization"}
 )
-"""Connection may not take these from a message: whoever gets it would read another one."""
+"""The Connection header may not remove these, because that would change the message's meaning."""
 _NO_UPGRADE: Final = re.compile(rb"(?i)h2c|http/2")
-"""A tunnel of requests that no route would see."""
+"""Upgrading to HTTP/2 would tunnel requests past the routes."""
 
 
 def is_number(text: bytes) -> bool:
-    """Say whether it is a length as all servers read it: digits, and not too many."""
+    """Return whether the text is an unambiguous length: only digits, and not too many."""
     return bool(text) and not text.translate(None, DIGITS) and len(text) <= LENGTH_DIGITS_MAX
 
 
 class Hop:
-    """What the few lines say that are for the router. Most requests have the same."""
+    """The parsed Host, framing and hop-by-hop headers. Most requests have the same ones."""
 
     __slots__ = (
         "_dropped", "_named", "authority", "closes", "host", "is_chunked", "keeps", "length",
@@ -172,62 +171,62 @@ class Hop:
     )  # fmt: skip
 
     def __init__(self, lines: tuple[bytes, ...]) -> None:
-        """Raises Malformed, also where two servers could disagree on where the request ends."""
+        """Raises MalformedMessage if the headers are invalid or the framing is ambiguous."""
         said: defaultdict[int, list[bytes]] = defaultdict(list)
         self._dropped: set[bytes] = set()
         for line in lines:
             kind, value = MEANINGS[line], line.partition(b":")[2].strip(b" \t")
             said[kind].append(value)
-            # The router keeps its connections alive, too: that line may stay.
+            # Upstream connections are also kept alive, so that line can stay.
             if kind in {DROP, UPGRADE} or (kind == CONNECTION and value != b"keep-alive"):
                 self._dropped.add(line)
         self.length: int = _length(said[LENGTH], said[ENCODING])
-        """Bytes of the body, unless it is chunked."""
+        """Body length in bytes, unless the body is chunked."""
         self.is_chunked: bool = bool(said[ENCODING])
         self.authority: bytes = b",".join(said[HOST])
-        """The Host header as it came."""
+        """The Host header as received."""
         if not self.authority or self.authority.translate(None, _HOST_CHARACTERS):
-            raise Malformed("Host is not one name")
+            raise Malformed("missing, duplicate or invalid Host header")
         self.host: bytes = host_of(self.authority)
         options = {one.strip(b" \t") for one in b",".join(said[CONNECTION]).lower().split(b",")}
         self.closes: bool = b"close" in options
         self.keeps: bool = b"keep-alive" in options
-        """HTTP/1.0 asks for what HTTP/1.1 does anyway."""
+        """Whether the client requested keep-alive, which is only needed in HTTP/1.0."""
         upgrade = said[UPGRADE][-1] if said[UPGRADE] and b"upgrade" in options else b""
         self.upgrade: bytes = b"" if _NO_UPGRADE.search(upgrade) else upgrade
-        """Which protocol is asked for."""
+        """The protocol that the client wants to upgrade to."""
         self._named = frozenset(options - NOT_TO_BE_NAMED - {b"", b"keep-alive"})
-        """Headers that mean only this hop."""
+        """Headers that the Connection header marks as hop-by-hop."""
 
     def passed(self, block: bytes, lines: list[bytes]) -> bytes:
-        """Return what goes on of a block, whose lines are given, too."""
+        """Return the headers to forward. `lines` is `block` split into lines."""
         if self._dropped:
             block = b"\r\n".join([line for line in lines if line not in self._dropped])
         return without(block, self._named) if self._named else block
 
 
 class Headers:
-    """The lines of one request, or of all that repeat them."""
+    """A parsed header block, shared by requests that repeat it."""
 
     __slots__ = ("hop", "lines")
 
     def __init__(self, block: bytes) -> None:
-        """`block` has no line break after the last line. Raises Malformed."""
+        """`block` has no trailing CRLF. Raises MalformedMessage."""
         lines = block.split(b"\r\n")
         if len(lines) > FIELDS_MAX:
             raise Malformed(f"more than {FIELDS_MAX} header fields", 431)
         self.hop: Hop = _recent_hop(tuple(filter(MEANINGS.__getitem__, lines)))
         self.lines: bytes = self.hop.passed(block, lines)
-        """Those that go on, without a line break at the end."""
+        """The lines to forward, without a trailing CRLF."""
 
     @property
     def cookie(self) -> bytes:
-        """The values of all such headers, as one."""
+        """The values of all Cookie headers, joined."""
         return b"; ".join(_COOKIES.findall(self.lines))
 
 
 def recent_headers(block: bytes) -> Headers:
-    """Return them at once for lines that came lately, on whatever connection."""
+    """Parse a header block, using a cache that all connections share."""
     return _recent(block) if len(block) <= RECENT_MAX_BYTES else Headers(block)
 
 
@@ -237,7 +236,7 @@ _recent_hop: Final = lru_cache(HOPS_MAX)(Hop)
 
 def _length(lengths: list[bytes], encodings: list[bytes]) -> int:
     if lengths and not is_number(b",".join(lengths)):
-        raise Malformed("Content-Length is not one number")
+        raise Malformed("duplicate or invalid Content-Length")
     if encodings and b",".join(encodings).lower() != b"chunked":
         raise Malformed("Transfer-Encoding is not chunked", 501)
     if encodings and lengths:

@@ -1,4 +1,4 @@
-"""Which hosts need a certificate that the managers get, and when the next one is due."""
+"""Decides which hosts need a managed certificate, and when to renew or retry."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from swarmpy.pb.objects_pb2 import Route
 
 RETRY_MIN_S = 60.0
 RETRY_MAX_S = 6 * 3600.0
-"""An ACME server counts failed tries, and refuses who makes too many."""
+"""ACME servers rate-limit failed attempts."""
 
 
 def hosts_to_certify(routes: Iterable[Route]) -> dict[str, bool]:
-    """Return each host that routes want a certificate for, and whether by ACME.
+    """Map each host that needs a certificate to whether it is obtained through ACME.
 
-    Where one route asks for ACME and another for the swarm's authority, it is ACME.
+    ACME wins if one route requests it and another requests the cluster CA.
     """
     hosts: dict[str, bool] = {}
     for route in routes:
@@ -28,14 +28,12 @@ def hosts_to_certify(routes: Iterable[Route]) -> dict[str, bool]:
 
 
 def renewal_ms(host: str, now_ms: int, expires_at_ms: int) -> int:
-    """Return when to renew: after two thirds of its life, and a bit earlier for some hosts than for
-    others, so that not all are due at once.
-    """
+    """Return when to renew: after two thirds of the lifetime, minus a per-host jitter."""
     life_ms = max(0, expires_at_ms - now_ms)
     earlier = (zlib.crc32(host.encode()) % 1000) / 10_000
     return now_ms + int(life_ms * (2 / 3 - earlier))
 
 
 def retry_ms(failures: int, now_ms: int) -> int:
-    """Return when to try again after so many failures in a row."""
+    """Return when to retry after this many consecutive failures."""
     return now_ms + int(min(RETRY_MAX_S, RETRY_MIN_S * 2.0 ** min(failures - 1, 20)) * 1000)

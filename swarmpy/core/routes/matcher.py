@@ -1,13 +1,8 @@
-"""Finds the route of a request: the same for the routers and for whoever explains a URL.
+"""Orders routes and finds the one that matches a request. Used by routers and by URL explanation.
 
-The rules of one host, found by path without trying them all.
-
-One HttpMatch, ready to be compared with many requests.
-
-Which of several routes that match a request wins: routers try them in this order.
-
-The highest priority first, then the longest host, an exact path, the longest path, the oldest
-route. A route with several hosts or paths has a place for each.
+The highest priority wins, then the longest host, an exact path, the longest path and the oldest
+route. A route with several hosts or paths has a rank for each. Rules are indexed by host and path,
+so a lookup does not scan them all.
 """
 
 from __future__ import annotations
@@ -29,17 +24,17 @@ from swarmpy.pb.http_pb2 import (
 from swarmpy.pb.objects_pb2 import Route
 
 Rank: TypeAlias = tuple[int, int, int, bool, int, int, str]
-"""The smaller wins. Of two routes no ranks are equal."""
+"""The smaller rank wins. Two routes never have the same rank."""
 
 
 def in_order(routes: Iterable[Route]) -> list[tuple[Route, Sequence[HttpMatch]]]:
-    """Return the routes as they are to be tried, each as often as it has places."""
+    """Return the routes in match order. A route appears once for each of its ranks."""
     tried = {rank: (one, matches) for one in routes for rank, matches in places(one).items()}
     return [tried[rank] for rank in sorted(tried)]
 
 
 def places(route: Route) -> Mapping[Rank, Sequence[HttpMatch]]:
-    """Return where a route is tried, and what it wants there."""
+    """Group a route's matches by rank."""
     found: dict[Rank, list[HttpMatch]] = {}
     for match in route.spec.matches or [HttpMatch()]:
         for rank, one in _places(route, match):
@@ -48,7 +43,7 @@ def places(route: Route) -> Mapping[Rank, Sequence[HttpMatch]]:
 
 
 def _places(route: Route, match: HttpMatch) -> Iterator[tuple[Rank, HttpMatch]]:
-    """Yield a match for each group of its hosts that rank alike."""
+    """Split a match into one match for each group of hosts with the same rank."""
     hosts: dict[Rank, list[str]] = {}
     for host in match.hosts or [""]:
         hosts.setdefault(_rank(route, match, host), []).append(host)
@@ -74,7 +69,7 @@ def _rank(route: Route, match: HttpMatch, host: str) -> Rank:
 
 
 class HeaderRule:
-    """A header that must be there with a value, or with one that a pattern describes."""
+    """Requires a header with an exact value or a value that matches a pattern."""
 
     __slots__ = ("_name", "_pattern", "_value")
 
@@ -84,7 +79,7 @@ class HeaderRule:
         self._pattern = Pattern(match.value) if match.regex else None
 
     def holds(self, headers: bytes) -> bool:
-        """Say whether any line of that name has such a value, whole."""
+        """Return whether any header with this name has a value that matches in full."""
         for line in headers.split(b"\r\n"):
             name, _, value = line.partition(b":")
             if name.lower() == self._name and self._fits(value.strip(b" \t")):
@@ -98,7 +93,7 @@ class HeaderRule:
 
 
 class Rule:
-    """What must hold of a request, and which route is meant then."""
+    """A compiled HttpMatch and the index of its route."""
 
     __slots__ = (
         "_clients",
@@ -115,13 +110,13 @@ class Rule:
     )
 
     def __init__(self, match: HttpMatch) -> None:
-        """Raises InvalidInput: a pattern or a range cannot be read."""
+        """Raises InvalidInput if a pattern or an address range is invalid."""
         self.route: int = 0
-        """Its place in the table, as a `Matcher` gives it: the smaller wins."""
+        """The route's index in the table, assigned by `Matcher`. The smaller wins."""
         self.hosts = tuple([host.lower().encode() for host in match.hosts])
         self.scheme = match.scheme
         self.path = match.path.encode()
-        """What was asked for, as it was written."""
+        """The path as written in the match."""
         self.kind = match.path_match
         is_pattern = match.path and match.path_match == PATH_MATCH_REGEX
         self._pattern = Pattern(match.path) if is_pattern else None
@@ -132,10 +127,10 @@ class Rule:
         self.is_plain = not (
             self._pattern or self._methods or self._headers or self._clients or self._unless
         )
-        """Nothing else must hold than host and path."""
+        """Whether the rule has no conditions other than host and path."""
 
     def holds(self, path: bytes, method: bytes, headers: bytes, client: str) -> bool:
-        """Say whether a request is meant whose host and beginning of the path are right."""
+        """Check the remaining conditions. The caller has matched the host and path prefix."""
         return (
             (not self._methods or method in self._methods)
             and (self._clients is None or self._clients.hold(client))
@@ -146,21 +141,21 @@ class Rule:
 
 
 def rules_of(route: HttpRoute) -> list[Rule]:
-    """Return what a route wants: any of these. Raises InvalidInput: it cannot be read."""
+    """Compile a route's matches, any of which selects it. Raises InvalidInput."""
     return [Rule(match) for match in route.matches]
 
 
 class Paths:
-    """Rules by the way they look at a path; each list is in the order of the table."""
+    """The rules of one host, indexed by path. Each list is in table order."""
 
     __slots__ = ("_beginnings", "_exact", "_lengths", "_scanned")
 
     def __init__(self, rules: Iterable[Rule]) -> None:
-        """`rules` are in the order of the table."""
+        """`rules` must be in table order."""
         self._exact: dict[bytes, list[Rule]] = {}
         self._beginnings: dict[bytes, list[Rule]] = {}
         self._scanned: list[Rule] = []
-        """Patterns: the only ones that are tried one after the other."""
+        """Regex rules, the only ones that are scanned linearly."""
         for rule in rules:
             path = rule.path
             if rule.kind == PATH_MATCH_TEXT or not path:
@@ -169,7 +164,7 @@ class Paths:
                 self._exact.setdefault(path, []).append(rule)
             elif rule.kind == PATH_MATCH_REGEX:
                 self._scanned.append(rule)
-            else:  # by whole elements: /a is itself, and whatever begins with /a/
+            else:  # by path segment: /a matches /a and everything under /a/
                 self._exact.setdefault(path.rstrip(b"/"), []).append(rule)
                 self._beginnings.setdefault(path.rstrip(b"/") + b"/", []).append(rule)
         self._lengths = sorted({len(text) for text in self._beginnings})
@@ -177,7 +172,7 @@ class Paths:
     def find(
         self, best: Rule | None, path: bytes, method: bytes, headers: bytes, client: str
     ) -> Rule | None:
-        """Return the first rule of the table that holds, if it comes before `best`; else that."""
+        """Return the first matching rule if it precedes `best`, or else `best`."""
         if path in self._exact:
             best = _first(self._exact[path], best, path, method, headers, client)
         for length in self._lengths:
@@ -194,7 +189,7 @@ class Paths:
 def _first(
     rules: list[Rule], best: Rule | None, path: bytes, method: bytes, headers: bytes, client: str
 ) -> Rule | None:
-    """Return the first that holds and comes before `best`; else that."""
+    """Return the first matching rule if it precedes `best`, or else `best`."""
     for rule in rules:
         if best is not None and rule.route >= best.route:
             break
@@ -209,26 +204,24 @@ _ANY: Final = b""
 
 
 class Matcher:
-    """The routes of a table. What a request costs does not grow with how many there are."""
+    """An index of a table's routes. Lookup cost does not grow with the number of routes."""
 
     __slots__ = ("_any", "_has_parents", "_paths", "_routes", "_rules", "_schemes")
 
     def __init__(self, routes: Iterable[Sequence[Rule]], scheme: str = "") -> None:
-        """`routes` are the rules of each; `scheme` is how the requests come that are looked for;
-        without, it may be either.
-        """
+        """`routes` holds the rules of each route. `scheme` is that of the requests; "" is any."""
         self._schemes = ("", scheme) if scheme else ("", *SCHEMES)
         self._routes: list[Sequence[Rule]] = []
         self._rules: dict[bytes, list[Rule]] = {}
-        """Host -> who names it."""
+        """Rules by host."""
         self._paths: dict[bytes, Paths] = {}
-        """The same for the hosts that were asked for: of many, most hardly ever are."""
+        """Path indexes by host, built on first use because most hosts of a large table are idle."""
         self._any: Paths | None = None
         self._has_parents: bool = False
         self.follow((), enumerate(routes))
 
     def follow(self, gone: Sequence[int], come: Iterable[tuple[int, Sequence[Rule]]]) -> None:
-        """Take routes from their places, then put others at theirs; both are in rising order."""
+        """Remove the routes at `removed`, then insert `added`. Both are in ascending order."""
         for place in reversed(gone):
             for host, rule in self._named(self._routes.pop(place)):
                 self._paths.pop(host, None)
@@ -253,9 +246,9 @@ class Matcher:
     def find(
         self, host: bytes, path: bytes, method: bytes, headers: bytes, client: str
     ) -> Rule | None:
-        """Return the first rule that holds; None when no route wants the request.
+        """Return the first matching rule, or None.
 
-        `host` and `path` are as `place` returns them, `headers` the lines as they came.
+        `host` and `path` must be normalized. `headers` holds the raw header lines.
         """
         best: Rule | None = None
         if host in self._rules:
@@ -275,5 +268,5 @@ class Matcher:
         return paths
 
     def knows(self, host: bytes) -> bool:
-        """Say whether any route names the host."""
+        """Return whether any route names the host."""
         return host in self._rules or WILDCARD + host.partition(b".")[2] in self._rules

@@ -1,4 +1,4 @@
-"""Lets in who knows a password. Checking one takes long on purpose, so it is done aside, once."""
+"""HTTP basic authentication. Hashing is slow by design, so it runs off the loop and is cached."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def load_hash_backends() -> None:
 
 
 class Later(Reply):
-    """No answer yet: apply the filter again when `work` is done, which takes up to a second."""
+    """Not a response: run `work`, which takes up to a second, then apply the filter again."""
 
     __slots__ = ("work",)
 
@@ -48,17 +48,17 @@ class Later(Reply):
 
 
 class PasswordFilter(Filter):
-    """Asks for a name and a password (RFC 7617)."""
+    """Requires a user name and password (RFC 7617)."""
 
     __slots__ = ("_known", "_realm", "_takes_header", "_users")
 
     def __init__(self, spec: BasicAuth) -> None:
-        """Raises InvalidInput: a user is not as htpasswd writes them."""
+        """Raises InvalidInput if a user is not in htpasswd format."""
         self._realm = (spec.realm or "swarmpy").replace('"', "'").encode()
         self._takes_header = not spec.keep_header
         self._users = dict(_user(line) for line in spec.users)
         self._known: dict[bytes, bool] = {}
-        """Digest of what was sent -> whether it was right."""
+        """Maps the digest of the credentials to whether they are valid."""
 
     def apply(self, request: Request, now: float) -> Reply | None:
         sent = _credentials(request.lines)
@@ -76,10 +76,10 @@ class PasswordFilter(Filter):
     def _check(self, sent: bytes, digest: bytes) -> None:
         name, _, password = sent.partition(b":")
         stored = self._users.get(name)
-        # Whoever is unknown takes as long, so that nobody learns who is known.
+        # Hash for unknown users too, so that timing does not reveal which users exist.
         try:
             is_right = _hashes().verify(password, stored or next(iter(self._users.values())))
-        except ValueError:  # too long, or with bytes that no password has
+        except ValueError:  # too long, or contains bytes that the hash does not allow
             is_right = False
         if len(self._known) >= KNOWN_MAX:
             self._known.clear()
@@ -104,8 +104,8 @@ def _user(line: str) -> tuple[bytes, str]:
     name, _, stored = line.partition(":")
     if not name or _hashes().identify(stored) is None:
         raise InvalidInput(
-            f"the user {name!r} has no password that can be checked,"
+            f"user {name!r} has an unsupported password hash,"
             " expected bcrypt, SHA-256 or SHA-512 crypt, or APR1",
-            remedy="make the line with: htpasswd -nB NAME",
+            remedy="generate the entry with: htpasswd -nB NAME",
         )
     return name.encode(), stored

@@ -1,7 +1,8 @@
-"""Regular expressions that anybody may write: matched in linear time, and of bounded size.
+"""User-supplied regular expressions, matched in linear time and bounded memory.
 
-RE2 never goes back over a text, so no pattern makes a router slow; what would need going back
-(references to groups, `(?=...)`) is refused, and so is what grows too large (`((a{99}){99}){99}`).
+RE2 does not backtrack, so no pattern can slow a router down. Backreferences, lookaround and
+patterns that compile too large (`((a{99}){99}){99}`) are rejected.
+
 Source: https://github.com/google/re2/wiki/Syntax
 """
 
@@ -19,28 +20,28 @@ MEMORY_MAX_BYTES: Final = 1 << 20
 _OPTIONS: Final = re2.Options()
 _OPTIONS.max_mem = MEMORY_MAX_BYTES
 _OPTIONS.log_errors = False
-_OPTIONS.encoding = re2.Options.Encoding.LATIN1  # or what is no UTF-8 would walk around `.*`
+_OPTIONS.encoding = re2.Options.Encoding.LATIN1  # otherwise invalid UTF-8 would bypass `.*`
 
 
 class Pattern:
-    """A pattern for parts of requests, which are bytes."""
+    """A regular expression that matches bytes."""
 
     __slots__ = ("_compiled",)
 
     def __init__(self, text: str) -> None:
-        """Raises InvalidInput: it cannot be read, or would cost too much; the message says why."""
+        """Raises InvalidInput if the pattern is invalid or too large."""
         if len(text) > LENGTH_MAX:
             raise InvalidInput(
                 f"the pattern has {len(text)} characters, expected at most {LENGTH_MAX}",
-                remedy="write a shorter one",
+                remedy="shorten it",
             )
         try:
             self._compiled = re2.compile(text.encode(), _OPTIONS)
         except re2.error as error:
             why = error.args[0].decode(errors="replace")
             raise InvalidInput(
-                f"the pattern {text!r} cannot be used ({why}), expected what RE2 reads",
-                remedy="correct it; it may neither look around nor refer back",
+                f"invalid pattern {text!r} ({why}), expected RE2 syntax",
+                remedy="correct it; lookaround and backreferences are not supported",
             ) from None
 
     @property
@@ -48,10 +49,10 @@ class Pattern:
         return int(self._compiled.groups)
 
     def is_all_of(self, value: bytes) -> bool:
-        """Say whether it describes the whole value."""
+        """Return whether the pattern matches the whole value."""
         return self._compiled.fullmatch(value) is not None
 
     def replaced(self, value: bytes, replacement: bytes) -> bytes | None:
-        r"""Return the value with each find replaced (`\1`: its first group); None: no find."""
+        """Replace every match, expanding group references. Return None if nothing matches."""
         changed, count = self._compiled.subn(replacement, value)
         return changed if count else None

@@ -1,4 +1,4 @@
-"""Ranges of addresses that a client is in, or not."""
+"""Matches client addresses against CIDR ranges."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from swarmpy.errors import InvalidInput
 
 
 class Ranges:
-    """Some ranges; a single address is one, too."""
+    """A set of CIDR ranges or single addresses."""
 
     __slots__ = ("_networks",)
 
     def __init__(self, ranges: Iterable[str]) -> None:
-        """Raises InvalidInput: one is no range; the message says which."""
+        """Raises InvalidInput if a range is invalid."""
         self._networks = [_network(one) for one in ranges]
 
     def hold(self, client: str) -> bool:
-        """Say whether one of them holds an address. IPv4 within IPv6 is IPv4."""
+        """Return whether any range contains the address. IPv4-mapped addresses count as IPv4."""
         address = _address(client)
         return any(address in network for network in self._networks)
 
@@ -36,7 +36,7 @@ def _network(text: str) -> IPv4Network | IPv6Network:
         return ip_network(text)
     except ValueError as error:
         raise InvalidInput(
-            f"{text!r} is no range of addresses ({error}), expected one like 10.0.0.0/8",
+            f"invalid address range {text!r} ({error}), expected a CIDR such as 10.0.0.0/8",
             remedy="correct it",
         ) from None
 

@@ -1,4 +1,4 @@
-"""Limits on what a client or a failure may cost: tokens that come back with time."""
+"""Token buckets for the retry budget and for per-client rate limits."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ RETRIES_SHARE: Final = 0.2
 
 
 class RetryBudget:
-    """Retries: a fifth of the requests, and ten besides, which come back one a second.
+    """Allows retries for 20% of requests, plus a reserve of ten that refills at one per second.
 
-    Without, a pool that fails gets several times the requests just when it can take none.
+    Without a budget, retries would multiply the load on a pool that is already failing.
     """
 
     __slots__ = ("_at", "_tokens")
@@ -21,12 +21,12 @@ class RetryBudget:
         self._at: float = 0.0
 
     def request(self) -> None:
-        """Note a request that was answered."""
+        """Record a request that received a response."""
         if self._tokens < RETRIES_FREE * 10:
             self._tokens += RETRIES_SHARE
 
     def take(self, now: float) -> bool:
-        """Spend one retry; say whether there was one."""
+        """Spend one retry. Return False if the budget is exhausted."""
         if self._tokens < RETRIES_FREE:
             self._tokens = min(self._tokens + now - self._at, RETRIES_FREE)
         self._at = now
@@ -37,7 +37,7 @@ class RetryBudget:
 
 
 class RateLimit:
-    """Requests of each client: `average` a second in the long run, `burst` at once."""
+    """Limits each client to `average` requests per second, with bursts of up to `burst`."""
 
     CLIENTS_MAX: Final = 65_536
 
@@ -47,10 +47,10 @@ class RateLimit:
         self._average = average
         self._burst = max(burst, 1.0)
         self._clients: dict[str, tuple[float, float]] = {}
-        """Address -> tokens left, and when; who asked last comes last."""
+        """Maps an address to its remaining tokens and last request time, least recent first."""
 
     def wait_s(self, client: str, now: float) -> float:
-        """Take a token, and return 0; or return after how long there will be one."""
+        """Take a token and return 0, or return the seconds until one is available."""
         left, at = self._clients.pop(client, (self._burst, now))
         left = min(left + (now - at) * self._average, self._burst)
         is_in_time = left >= 1.0

@@ -1,4 +1,4 @@
-"""One request on its way: what was asked, and what the filters of its route make of it."""
+"""A parsed request, including the changes that filters make to it."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from swarmpy.core.routes.url import resolved
 _FIRST: Final = re.compile(
     rb"([%b]+) (/[^\0- \"#<>\\^`{|}\x7f?]*)(\?[^\0- \"#<>\\^`{|}\x7f]*)?" % re.escape(TOKEN)
 )
-"""Method, path and query. Of characters RFC 3986 allows less, and browsers send it."""
+"""Method, path and query. Allows more characters than RFC 3986, because browsers send them."""
 IDEMPOTENT: Final = frozenset({b"GET", b"HEAD", b"OPTIONS", b"PUT", b"DELETE"})
-"""Asking twice does what asking once does."""
+"""Methods that are safe to retry."""
 _NONE: Final = frozenset[bytes]()
 
 
 class Request:
-    """Filters change `path`, `query` and the lines."""
+    """A request head. Filters may modify `path`, `query` and the header lines."""
 
     __slots__ = (
         "answer_cookie",
@@ -36,35 +36,35 @@ class Request:
     )
 
     def __init__(self, first: bytes, headers: Headers, forwarded: Forwarded) -> None:
-        """`first` is "METHOD TARGET". Raises Malformed."""
+        """`request_line` is "METHOD TARGET". Raises MalformedMessage."""
         parts = _FIRST.fullmatch(first) or _FIRST.fullmatch(_in_origin_form(first, headers))
         if parts is None:
-            raise Malformed("the first line is not METHOD TARGET HTTP/1.1")
+            raise Malformed("invalid request line")
         method, path, query = parts.groups(b"")
         if method in {b"CONNECT", b"TRACE"}:
-            raise Malformed("this method is not for servers behind a router", 405)
+            raise Malformed("CONNECT and TRACE are not allowed", 405)
         self.method: bytes = method
         self.path: bytes = resolved(path)
-        """What routes were compared with; the backend gets no other."""
+        """The normalized path, used both for route matching and for the upstream request."""
         self.query: bytes = query
         self.headers = headers
         self.lines: bytes = headers.lines
-        """Header lines for the backend."""
+        """Header lines for the upstream."""
         self.matched: bytes = b""
-        """The path that the route asked for."""
+        """The path of the rule that matched."""
         self.prefix: bytes = b""
-        """What was taken off the path."""
+        """The prefix that was stripped from the path."""
         self.forwarded = forwarded
-        """Who asks."""
+        """The client's address and connection details."""
         self.answer_lines: bytes = b""
-        """Header lines for the client, each ended by CR LF."""
+        """CRLF-terminated header lines to add to the response."""
         self.answer_cookie: bytes = b""
-        """One more, that names the task."""
+        """The Set-Cookie line for a sticky session."""
         self.answer_without: frozenset[bytes] = _NONE
-        """Names of headers, in lower case, that the client does not get."""
+        """Lowercase names of the headers to remove from the response."""
 
     def head(self, request_id: bytes) -> bytes:
-        """Return what a task gets, up to the empty line and with it."""
+        """Return the upstream request head, including the final empty line."""
         hop = self.headers.hop
         ours = self.forwarded.lines(hop.authority)
         if self.prefix:
@@ -78,13 +78,13 @@ class Request:
 
     @property
     def url(self) -> bytes:
-        """Return all of it, as a browser shows it."""
+        """The absolute URL."""
         scheme = b"https://" if self.forwarded.is_tls else b"http://"
         return scheme + self.headers.hop.authority + self.path + self.query
 
 
 def _in_origin_form(first: bytes, headers: Headers) -> bytes:
-    """Return it with the path of a whole URL, which must name the same host as the header."""
+    """Convert an absolute-form target to origin form. Its host must match the Host header."""
     method, _, target = first.partition(b" ")
     if target[:1] == b"/":
         return first
@@ -94,5 +94,5 @@ def _in_origin_form(first: bytes, headers: Headers) -> bytes:
         scheme.lower() not in {b"http", b"https"}
         or authority.lower() != headers.hop.authority.lower()
     ):
-        raise Malformed("the first line names no path, or another host than the header")
+        raise Malformed("request target is invalid or does not match the Host header")
     return method + b" " + (slash + path if slash else b"/")

@@ -1,4 +1,4 @@
-"""Which nodes answer HTTP."""
+"""Decides which nodes run an ingress router."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ LABEL: Final = "swarmpy.ingress"
 
 
 def routes_http(node: Node) -> bool:
-    """Say whether it has ports for that, and no label against it. No other gets private keys."""
+    """Return whether the node has ingress enabled. Only such nodes receive private keys."""
     return node.description.has_ingress and node.spec.labels.get(LABEL, "").lower() != "false"

@@ -1,6 +1,6 @@
-"""Names the routes of one object that needs several: shop_web, shop_web_2, shop_web_3.
+"""Names the routes of an object that needs several: shop_web, shop_web_2, shop_web_3.
 
-No object of Kubernetes has a "_" in its name, so nothing else is called so.
+Kubernetes names cannot contain "_", so these names never collide with another object's.
 """
 
 from __future__ import annotations
@@ -14,6 +14,6 @@ def part_name(owner: str, number: int) -> str:
 
 
 def is_further_part(name: str, owners: Collection[str]) -> bool:
-    """Say whether a route is another one than the first of one of the `owners`."""
+    """Return whether `name` is the second or a later route of one of the `owners`."""
     owner, _, number = name.rpartition("_")
     return number.isdecimal() and owner in owners

@@ -1,7 +1,4 @@
-"""Puts the reports of all workers of a node together.
-
-Counts what one service's tasks were asked, as monitoring wants it.
-"""
+"""Request statistics per service, and merging of the reports of a node's workers."""
 
 from __future__ import annotations
 
@@ -13,30 +10,30 @@ from typing import Final
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, UpstreamReport
 
 DURATIONS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Upper bounds of a histogram's buckets; one more has what took longer."""
+"""Upper bounds of the histogram buckets. One more bucket counts longer requests."""
 
 
 class Served:
-    """Since the worker began."""
+    """Request statistics of one service since the worker started."""
 
     __slots__ = ("answers", "durations", "took_s")
 
     def __init__(self) -> None:
         self.answers: list[int] = [0] * 10
-        """By the first digit of the status."""
+        """Response counts, indexed by the first digit of the status."""
         self.durations: list[int] = [0] * (len(DURATIONS_S) + 1)
         self.took_s: float = 0.0
-        """All together."""
+        """Sum of all durations."""
 
     def note(self, status: int, took_s: float) -> None:
-        """Count one request, from its head to the end of its answer."""
+        """Record one request, timed from its head to the end of its response."""
         self.answers[status // 100] += 1
         self.durations[bisect_left(DURATIONS_S, took_s)] += 1
         self.took_s += took_s
 
 
 def sum_of(reports: Iterable[IngressReport]) -> IngressReport:
-    """Return one report: counts added up, latencies and scores from whoever knows the worst."""
+    """Merge reports: add up the counts and keep the worst latency and score."""
     upstreams: dict[str, UpstreamReport] = {}
     routes: dict[str, RouteReport] = {}
     services: dict[str, ServedReport] = {}

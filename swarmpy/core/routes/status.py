@@ -1,4 +1,4 @@
-"""What keeps requests from the services that a route promises them, in words."""
+"""Describes the problems that keep a route's requests from reaching its services."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST
 
 Ports: TypeAlias = Callable[[str], Collection[int | str] | None]
-"""Returns the ports that routes reach of a service or load balancer, by number and by name; None
-when there is none of that name."""
+"""Returns the routable ports of a service or load balancer, by number and by name, or None if it
+does not exist.
+"""
 
 
 def ports_of(row: Service | LoadBalancer) -> Collection[int | str]:
-    """Return the ports that routes can lead to."""
+    """Return the ports that routes can use."""
     if isinstance(row, LoadBalancer):
         return {known for port in row.spec.ports for known in (port.port, port.name)}
     return {
@@ -29,7 +30,7 @@ def ports_of(row: Service | LoadBalancer) -> Collection[int | str]:
 
 
 def asked_of(route: Route) -> set[str]:
-    """Return the hosts and paths that a route wants: who wants none of them takes nothing of it."""
+    """Return a route's host and path pairs. Only a route that shares one can shadow it."""
     return {
         host.lower() + match.path
         for match in route.spec.matches or [HttpMatch()]
@@ -38,8 +39,9 @@ def asked_of(route: Route) -> set[str]:
 
 
 def troubles(route: Route, rivals: Iterable[Route], ports: Ports) -> list[str]:
-    """Return a sentence for each thing that is wrong; `rivals` are the routes, itself included,
-    of which `asked_of` returns any of the same.
+    """Return a message for each problem of a route.
+
+    `rivals` are the routes that share one of its `match_keys`, including the route itself.
     """
     return [*_missing(route, ports), *_taken(route, rivals)]
 
@@ -47,21 +49,21 @@ def troubles(route: Route, rivals: Iterable[Route], ports: Ports) -> list[str]:
 def _missing(route: Route, ports: Ports) -> Iterator[str]:
     redirects = any(one.HasField("redirect") for one in route.spec.filters)
     if not weighted(route.spec.backends) and not redirects:
-        yield "leads to no service: every answer is 503"
+        yield "has no backend service: every response is 503"
     for backend in route.spec.backends:
         there = ports(backend.service)
         port = backend.port or backend.port_name
         if there is None:
-            yield f"leads to {backend.service}, which does not exist"
+            yield f"points to {backend.service}, which does not exist"
         elif port not in there:
             yield (
-                f"leads to port {port} of {backend.service}, which it does not open to routes: "
-                f"give it the port, with mode routed if it is not to be published"
+                f"points to port {port} of {backend.service}, which is not open to routes: "
+                f"add the port to the service, with mode routed to keep it unpublished"
             )
 
 
 def _taken(route: Route, routes: Iterable[Route]) -> Iterator[str]:
-    """Yield what this route asks for, and another gets."""
+    """Yield a message for each match that another route shadows."""
     first: dict[tuple[str, bytes], Route] = {}
     for one, matches in in_order(routes):
         for match in matches:
@@ -70,7 +72,7 @@ def _taken(route: Route, routes: Iterable[Route]) -> Iterator[str]:
                 winner = first.setdefault((name, _without_hosts(match)), one)
                 if one.id == route.id and winner.id != route.id:
                     where = (name or "any host") + match.path
-                    yield f"gets no requests for {where}: route {winner.spec.name} does"
+                    yield f"is shadowed by route {winner.spec.name} for {where}"
 
 
 def _without_hosts(match: HttpMatch) -> bytes:

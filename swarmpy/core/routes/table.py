@@ -1,4 +1,4 @@
-"""What a node's ingress router is told: its routes in order, and the tasks behind them."""
+"""Builds a node's routing table: the routes in match order, their pools and the certificates."""
 
 from __future__ import annotations
 
@@ -23,37 +23,35 @@ from swarmpy.pb.objects_pb2 import Route
 
 @dataclass(frozen=True, slots=True)
 class IngressTable:
-    """All that one node's ingress router knows."""
+    """The complete configuration of one node's ingress router."""
 
     version: int = 0
-    """Counts up with each change."""
+    """Incremented on each change."""
     routes: Sequence[HttpRoute] = ()
     """The first that matches wins."""
     pools: Mapping[str, UpstreamPool] = field(default_factory=dict)
     """By id."""
     certificates: Sequence[ServerCertificate] = ()
-    """The first is shown to who names no host."""
+    """The first is the default, for clients that send no server name."""
 
 
 class Tables:
-    """One table after the other of one node. What has not changed is in both of them, so that a
-    change costs little among many routes.
-    """
+    """Builds a node's successive tables. They share unchanged objects, so updates are cheap."""
 
     def __init__(self, node_id: str = "") -> None:
         self._node_id = node_id
         self._rows: Mapping[str, Route] = {}
         self._services: Mapping[str, ServiceEndpoints] = {}
         self._led: defaultdict[str, set[str]] = defaultdict(set)
-        """Name of a service, there or not -> ids of the routes that lead to it."""
+        """Maps a service name, whether or not it exists, to the ids of the routes that use it."""
         self._entries: dict[str, list[Entry]] = {}
-        """By the id of their route."""
+        """By route id."""
         self._routes: list[HttpRoute] = []
         self._ranks: list[tuple[bool, Rank]] = []
-        """Of these, rising."""
+        """The sort keys of `_routes`, in ascending order."""
         self._pools: dict[str, UpstreamPool] = {}
         self._users: Counter[str] = Counter()
-        """How many entries have each of these."""
+        """Number of entries that use each pool."""
         self._table = IngressTable()
 
     def next(
@@ -62,9 +60,7 @@ class Tables:
         told: Collection[ServiceEndpoints],
         certificates: Iterable[ServerCertificate] = (),
     ) -> IngressTable:
-        """Return the table that says this: the one before, unless something has changed. `rows`
-        are the routes by id.
-        """
+        """Return the table for `routes`, keyed by id. If nothing changed, it is the last table."""
         self._follow(dict(rows), _by_name(told))
         ordered = sorted(certificates, key=lambda one: one.id)
         table = IngressTable(
@@ -78,7 +74,7 @@ class Tables:
         return self._table
 
     def _follow(self, rows: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]) -> None:
-        """Make the entries anew of those routes that differ, or whose services do."""
+        """Rebuild the entries of the routes that changed or whose services changed."""
         due = set(changed_keys(self._rows, rows))
         for name in changed_keys(self._services, services):
             due |= self._led.pop(name, set())
@@ -118,19 +114,19 @@ def ingress_table(
     certificates: Iterable[ServerCertificate] = (),
     node_id: str = "",
 ) -> IngressTable:
-    """Return the first table of a node."""
+    """Build a node's table from scratch."""
     return Tables(node_id).next({row.id: row for row in routes}, [*told], certificates)
 
 
 def _by_name(told: Collection[ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
-    """Of a load balancer and a service of one name, the load balancer is meant."""
+    """Index endpoints by name. A load balancer takes precedence over a service."""
     services = {one.name: one for one in told}
     services.update({one.name: one for one in told if one.HasField("balancer")})
     return services
 
 
 def _proof(challenge: ServerCertificate) -> HttpRoute:
-    """Return what an ACME server looks for (RFC 8555, 8.3). It comes before all other routes."""
+    """Return the route for an ACME HTTP-01 challenge (RFC 8555, 8.3). It precedes all others."""
     token = challenge.http_proof.partition(".")[0]
     path = f"/.well-known/acme-challenge/{token}"
     match = HttpMatch(hosts=challenge.hosts, path=path, path_match=PATH_MATCH_EXACT)

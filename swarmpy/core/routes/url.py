@@ -1,7 +1,7 @@
-"""Where a request goes, in the one form that routes are compared with.
+"""Normalizes hosts and paths before route matching.
 
-A backend may read `/%61dmin`, `//admin` and `/x/../admin` as `/admin`, so a route must, too:
-otherwise whoever writes it so walks around the route that guards it.
+An upstream may treat `/%61dmin`, `//admin` and `/x/../admin` as `/admin`. Routes must do the same,
+or a client could bypass the route that protects that path.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ import re
 from typing import Final
 
 UNRESERVED: Final = re.compile(rb"%([46][1-9A-Fa-f]|[57][0-9Aa]|3[0-9]|2[DdEe]|5[Ff]|7[Ee])")
-"""Letters, digits and -._~ written as their codes: the same as themselves (RFC 3986, 2.3)."""
+"""Percent-encoded letters, digits and -._~, which equal their decoded form (RFC 3986, 2.3)."""
 _UNRESOLVED: Final = re.compile(rb"%|/[/.]")
 _SLASHES: Final = re.compile(rb"//+")
 
 
 def host_of(header: bytes) -> bytes:
-    """Return the name that a Host header holds: in lower case, without port and last dot."""
+    """Return the name in a Host header, in lowercase and without port or trailing dot."""
     host = header.lower()
     if host[-1:] != b"]":
         name, colon, port = host.rpartition(b":")
@@ -26,12 +26,12 @@ def host_of(header: bytes) -> bytes:
 
 
 def path_of(target: bytes) -> bytes:
-    """Return the path of a target that begins with a slash: no query, nothing to resolve."""
+    """Return the normalized path of an origin-form target, without the query."""
     return resolved(target.partition(b"?")[0])
 
 
 def resolved(path: bytes) -> bytes:
-    """Return a path as every server reads it."""
+    """Decode unreserved characters, merge slashes and remove dot segments."""
     if _UNRESOLVED.search(path) is None:
         return path
     return _without_dots(_SLASHES.sub(b"/", UNRESERVED.sub(_character, path)))

@@ -1,11 +1,11 @@
-"""Finds the end of a body while it passes, however its head has told its length.
+"""Finds the end of a streamed body, for each kind of HTTP/1.1 framing.
 
-Finds the end of a chunked body while it passes, whatever pieces it comes in.
+A chunked body may arrive split at any byte:
 
     5;name=value CRLF hello CRLF 0 CRLF Trailer: value CRLF CRLF
 
-Every line break must be CR LF, and every size plain hexadecimal: where one server is lenient and
-the next is not, a request can hide within another.
+Every line must end in CRLF and every size must be plain hexadecimal. If one server is lenient and
+the next is not, requests can be smuggled.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _NEVER_TRAILERS: Final = frozenset(
         b"upgrade",
     }
 )
-"""They would change what was decided by the head (RFC 9110, 6.5.1)."""
+"""As trailers, these would change decisions already made from the head (RFC 9110, 6.5.1)."""
 
 _SIZE: Final = 0
 _DATA: Final = 1
@@ -45,7 +45,7 @@ _TRAILERS: Final = 3
 
 
 class Chunks:
-    """One chunked body."""
+    """Incremental parser for one chunked body."""
 
     __slots__ = ("_left", "_line", "_state", "trailers")
 
@@ -53,13 +53,13 @@ class Chunks:
         self._state: int = _SIZE
         self._left: int = 0
         self._line: bytes = b""
-        """What came of a line that has not ended."""
+        """The incomplete line received so far."""
         self.trailers: list[bytes] = []
 
     def end_in(self, data: bytes, start: int, payload: list[bytes] | None = None) -> int:
-        """Return where in `data` the body ends, -1 if later; what it carries goes to `payload`.
+        """Return the offset in `data` where the body ends, or -1 if it continues.
 
-        Raises Malformed.
+        Chunk data is appended to `payload`. Raises MalformedMessage.
         """
         at, size = start, len(data)
         while at < size:
@@ -75,7 +75,7 @@ class Chunks:
             end = data.find(b"\n", at)
             line = self._line + (data[at:] if end < 0 else data[at : end + 1])
             if len(line) > LINE_MAX_BYTES:
-                raise Malformed("a chunk's line is too long")
+                raise Malformed("chunk line is too long")
             if end < 0:
                 self._line = line
                 return -1
@@ -86,15 +86,15 @@ class Chunks:
         return -1
 
     def _ends_with(self, line: bytes) -> bool:
-        """Take a whole line; say whether it is the last of the body."""
+        """Process a complete line. Return whether it ends the body."""
         text = line[:-2]
         if line[-2:] != b"\r\n" or text.translate(None, VALUE):
-            raise Malformed("a chunk's line does not end in CR LF, or has a control character")
+            raise Malformed("chunk line does not end in CRLF or contains a control character")
         if self._state == _SIZE:
             self._begin(text)
         elif self._state == _DATA_END:
             if text:
-                raise Malformed("a chunk is longer than it says")
+                raise Malformed("chunk is longer than its declared size")
             self._state = _SIZE
         elif text:
             self._add_trailer(text)
@@ -105,26 +105,26 @@ class Chunks:
     def _begin(self, text: bytes) -> None:
         digits = text.partition(b";")[0]
         if not digits or digits.translate(None, _HEXADECIMAL) or len(digits) > SIZE_DIGITS_MAX:
-            raise Malformed("a chunk's size is not a hexadecimal number")
+            raise Malformed("chunk size is not a hexadecimal number")
         self._left = int(digits, 16)
         self._state = _DATA if self._left else _TRAILERS
 
     def _add_trailer(self, line: bytes) -> None:
         name, colon, _ = line.partition(b":")
         if not colon or not name or name.translate(None, TOKEN) or name.lower() in _NEVER_TRAILERS:
-            raise Malformed("a trailer is none that may come after a body")
+            raise Malformed("invalid or forbidden trailer")
         if len(self.trailers) >= TRAILERS_MAX:
             raise Malformed(f"more than {TRAILERS_MAX} trailers")
         self.trailers.append(line)
 
 
 def chunk(data: bytes) -> bytes:
-    """Return data as one chunk; nothing is none, for an empty chunk would be the last."""
+    """Encode data as one chunk. Empty data yields nothing: an empty chunk would end the body."""
     return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
 def last_chunk(trailers: Iterable[bytes] = ()) -> bytes:
-    """Return the end of a chunked body, with header lines after it."""
+    """Return the last chunk of a body, followed by its trailers."""
     return b"0\r\n" + b"".join(line + b"\r\n" for line in trailers) + b"\r\n"
 
 
@@ -133,17 +133,17 @@ CHUNKED: Final = -2
 
 
 class Body:
-    """Of one request or one answer."""
+    """Tracks the end of one request or response body."""
 
     __slots__ = ("chunks", "left")
 
     def __init__(self, length: int) -> None:
-        """`length` is in bytes, or one of the above."""
+        """`length` is a number of bytes, UNTIL_CLOSED or CHUNKED."""
         self.left = length
         self.chunks = Chunks() if length == CHUNKED else None
 
     def end_in(self, data: bytes, start: int = 0) -> int:
-        """Return where it ends in `data`, -1 if later; it goes on at `start`. Raises Malformed."""
+        """Scan from `start`. Return the body's end offset, or -1. Raises MalformedMessage."""
         if self.chunks is not None:
             return self.chunks.end_in(data, start)
         if self.left == UNTIL_CLOSED:

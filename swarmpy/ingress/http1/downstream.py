@@ -1,4 +1,4 @@
-"""A client that speaks HTTP/1.1: its requests one after the other, each with its answer."""
+"""A downstream HTTP/1.1 connection, which serves one request at a time."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
 HEAD_S: Final = 10.0
-"""From the first byte of a head to its last: who takes longer only holds the place."""
+"""Timeout from the first to the last byte of a request head. Protects against slow clients."""
 LINGER_S: Final = 2.0
 
 _HEAD: Final = 0
 _EXCHANGE: Final = 1
 _TUNNEL: Final = 2
 _ENDING: Final = 3
-"""What comes is not looked at any more."""
+"""The connection is closing, and further input is discarded."""
 
 
 class Client(Connection):
-    """Gives each request to an exchange, and what that has to show back to the client."""
+    """Starts an exchange for each request and writes its response to the client."""
 
     __slots__ = ("_exchange", "_inbound", "_rendition", "_state", "router")
 
@@ -55,7 +55,7 @@ class Client(Connection):
         if self._state == _ENDING:
             self._part()
         elif self._state == _HEAD:
-            self._on_head(b"")  # the next request came with the last one
+            self._on_head(b"")  # a pipelined request is already buffered
 
     def on_data(self, data: bytes) -> None:
         inbound = self._inbound
@@ -65,7 +65,7 @@ class Client(Connection):
             self._send_on(data)
         elif self._state == _ENDING:
             return
-        elif inbound.is_whole:  # the next request waits for the answer to this one
+        elif inbound.is_whole:  # a pipelined request waits for the current response
             inbound.rest += data
             self._read_ahead()
         else:
@@ -112,14 +112,14 @@ class Client(Connection):
         self._go_on(exchange, may_go_on=exchange.more(data))
 
     def _go_on(self, exchange: Exchange, *, may_go_on: bool) -> None:
-        """Wait for more of the request, for a task that has room, or for the answer."""
+        """Wait for more of the request, for upstream capacity, or for the response."""
         if self._exchange is not exchange:
-            return  # it is over already
+            return  # the exchange has already finished
         if exchange.is_waiting:
             self.deadline = self.loop.now + ROOM_S
         elif exchange.is_asked:
             if not self.has_unsent:
-                self.deadline = NEVER  # the task has one
+                self.deadline = NEVER  # the upstream timeout applies now
         else:
             self.deadline = self.loop.now + STALL_S if may_go_on else NEVER
         if not exchange.is_asked:
@@ -131,16 +131,16 @@ class Client(Connection):
             self.read(more=False)
 
     def has_room(self) -> None:
-        """More of the request can be sent."""
+        """Resume reading: the upstream can accept more of the request."""
         if self._state == _TUNNEL:
             self.read(more=True)
         elif self._exchange is not None:
             self._go_on(self._exchange, may_go_on=True)
 
-    # --- answers
+    # --- responses
 
     def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
-        """Send the head of an answer and what came of its body; say whether more may come."""
+        """Send the response head and any body received so far. Return False to pause."""
         inbound = self._inbound
         if answer.status == 101:
             self._state = _TUNNEL
@@ -160,16 +160,16 @@ class Client(Connection):
         return self._sent(shown.head + shown.body(came[answer.size :]))
 
     def relay(self, data: bytes) -> bool:
-        """Send more of the body; say the same."""
+        """Send more of the response body. Return False to pause."""
         return self._sent(data if self._rendition is None else self._rendition.body(data))
 
     def sink(self) -> Connection | None:
-        """Return this connection if the body can go there as it is."""
+        """Return this connection if the body can be spliced to it unchanged."""
         is_changed = self._rendition is not None and self._rendition.changes_body
         return None if is_changed or self.tls is not None else self
 
     def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
-        """Send what the router itself answers; the exchange is over."""
+        """Send a local reply and finish the exchange."""
         inbound = self._inbound
         inbound.keeps = self._may_keep()
         self._sent(page(reply, request_id, has_body=has_body, keeps=inbound.keeps))
@@ -186,11 +186,11 @@ class Client(Connection):
         return False
 
     def over(self, *, is_whole: bool) -> None:
-        """Take the next request, or none."""
+        """Finish the exchange, then wait for the next request or close."""
         self._exchange = None
         self._rendition = None
         if not is_whole:
-            self.close()  # so that the client sees that something is missing
+            self.close()  # lets the client detect the truncated response
         elif self._state == _TUNNEL or not self._inbound.keeps:
             self._leave()
         else:
@@ -201,16 +201,16 @@ class Client(Connection):
             if self._inbound.rest:
                 self.loop.turn_ended.append(self)
 
-    # --- the end
+    # --- closing
 
     def leave_if_idle(self) -> None:
-        """The worker is to end: nobody loses a request that has begun."""
+        """Close now if idle, or else after the current request."""
         self._inbound.keeps = False
         if self._state == _HEAD and not self._inbound.rest:
             self._leave()
 
     def _refuse(self, wrong: Malformed) -> None:
-        """Answer what is no request, unless another answer has begun; then end."""
+        """Send an error for a malformed request, unless a response has started. Then close."""
         exchange = self._exchange
         self._exchange = None
         if exchange is not None:
@@ -232,7 +232,7 @@ class Client(Connection):
         elif self._inbound.is_whole and not self._inbound.rest:
             self.close()
         else:
-            # If it closed now, the client would get a reset for what was not read, not the answer.
+            # Linger: closing with unread input sends a reset, and the client loses the response.
             self.deadline = self.loop.now + LINGER_S
             self.read(more=True)
 
@@ -260,8 +260,8 @@ class Client(Connection):
         if exchange is not None and exchange.is_waiting:
             exchange.wait_no_more()
         elif self._state == _HEAD and self._inbound.rest:
-            self._refuse(Malformed("the head did not come in time", 408))
+            self._refuse(Malformed("timed out reading the request head", 408))
         elif self._state == _EXCHANGE and not self.has_unsent:
-            self._refuse(Malformed("the body did not come in time", 408))
+            self._refuse(Malformed("timed out reading the request body", 408))
         else:
             self.on_end()

@@ -1,4 +1,4 @@
-"""Splits what a client of HTTP/1.1 sends into requests, whatever pieces it comes in."""
+"""Incremental parser for HTTP/1.1 requests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _EMPTY_LINES: Final = re.compile(rb"\A(?:\r\n)+")
 
 
 class Inbound:
-    """One request after the other: `request` until there is one, then `body` until `is_whole`."""
+    """Call `request` until it returns one, then `body` until `is_complete`, and repeat."""
 
     __slots__ = (
         "_block",
@@ -30,39 +30,39 @@ class Inbound:
 
     def __init__(self, forwarded: Forwarded) -> None:
         self.forwarded = forwarded
-        """Who asks."""
+        """The client's address and connection details."""
         self._block: bytes = b""
         self._headers: Headers | None = None
-        """What `_block`, the last header lines, meant: most clients repeat them."""
+        """The parsed form of `_block`, the previous header block. Most clients repeat it."""
         self._body: Body | None = None
         self.rest: bytes = b""
-        """What came, and is not given out yet: of a head, or after a whole request."""
+        """Buffered input: a partial head, or bytes that follow a complete request."""
         self.is_whole: bool = True
-        """The body of the last request has come."""
+        """Whether the body of the current request has been received in full."""
         self.keeps: bool = True
-        """The client may send another request after this one."""
+        """Whether the client may send another request after this one."""
         self.is_old: bool = False
-        """It speaks HTTP/1.0, and knows neither chunks nor 1xx."""
+        """Whether the client uses HTTP/1.0, which has no chunked encoding or 1xx responses."""
 
     def request(self, data: bytes) -> Request | None:
-        """Take what came; return the next request once its head has come. Raises Malformed.
+        """Consume input and return the next request once its head is complete.
 
-        Unless it `is_whole`, what came of its body is in `rest`, for `body`.
+        Body bytes that were already received stay in `buffer` for `body`. Raises MalformedMessage.
         """
         if self.rest:
             data = self.rest + data
-        if data[:2] == b"\r\n":  # some clients end a body with a line too many
+        if data[:2] == b"\r\n":  # some clients send an extra CRLF after a body
             data = _EMPTY_LINES.sub(b"", data)
         head, is_there, rest = data.partition(b"\r\n\r\n")
         if len(head) > HEAD_MAX_BYTES:
-            raise Malformed(f"a head of more than {HEAD_MAX_BYTES} bytes", 431)
+            raise Malformed(f"request head is larger than {HEAD_MAX_BYTES} bytes", 431)
         if not is_there:
             self.rest = data
             return None
         first, _, block = head.partition(b"\r\n")
         headers = self._headers
         if headers is None or block != self._block:
-            # Programs that connect for each request repeat their lines, too.
+            # Clients that open a connection per request also repeat their headers.
             headers = recent_headers(block) if headers is None else Headers(block)
             self._headers = headers
             self._block = block
@@ -71,7 +71,7 @@ class Inbound:
         asked, _, version = first.rpartition(b" ")
         if version != b"HTTP/1.1":
             if version != b"HTTP/1.0":
-                raise Malformed("the first line does not end in HTTP/1.1")
+                raise Malformed("unsupported HTTP version in the request line")
             self.is_old = True
             self.keeps = headers.hop.keeps
         request = Request(asked, headers, self.forwarded)
@@ -82,7 +82,7 @@ class Inbound:
         return request
 
     def body(self, data: bytes) -> bytes:
-        """Take what came; return what of it belongs to the request. Raises Malformed."""
+        """Consume input and return the part that is request body. Raises MalformedMessage."""
         if self.rest:
             data, self.rest = self.rest + data, b""
         end = 0 if self._body is None else self._body.end_in(data)

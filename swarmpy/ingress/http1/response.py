@@ -1,7 +1,4 @@
-"""How an answer looks to a client of HTTP/1.1 or 1.0.
-
-Reads the head of a backend's answer: where its body ends, and what its client may see.
-"""
+"""Parses upstream response heads and encodes responses for HTTP/1.1 and HTTP/1.0 clients."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from swarmpy.core.routes.headers import NOT_TO_BE_NAMED, is_number, without
 from swarmpy.ingress.http1.body import CHUNKED, UNTIL_CLOSED, Chunks
 
 RECENT_MAX: Final = 128
-"""Heads whose other forms are remembered: many answers, one after the other, have the same."""
+"""Size of the caches of converted heads. Consecutive responses often have the same head."""
 _FIRST: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
 _ONE_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"upgrade", b"proxy-authenticate"}
@@ -22,43 +19,43 @@ _ONE_HOP: Final = frozenset(
 
 
 class AnswerHead:
-    """The first line and the headers, each ended by CR LF; without the empty line."""
+    """The status line and headers, each ending in CRLF, without the final empty line."""
 
     __slots__ = ("keeps", "length", "lines", "says_keep_alive", "size", "status")
 
     def __init__(
         self, status: int, lines: bytes, length: int, *, keeps: bool, size: int = 0
     ) -> None:
-        """`size` is the head's own with its empty line; without, it is that of `lines`."""
+        """`size` is the received size, including the empty line. It defaults to that of `lines`."""
         self.status = status
         self.lines = lines
-        """What goes on: nothing that means only the backend's connection, but for the next."""
+        """The lines to forward. Hop-by-hop headers are removed, except "Connection: keep-alive"."""
         self.says_keep_alive: bool = False
-        """One line is "Connection: keep-alive", which holds for the client, too."""
+        """Whether `lines` contains "Connection: keep-alive", which also applies downstream."""
         self.size = size or len(lines) + 2
         self.length = length
-        """Bytes of the body, or CHUNKED, or UNTIL_CLOSED."""
+        """Body length in bytes, or CHUNKED or UNTIL_CLOSED."""
         self.keeps = keeps
-        """The backend's connection can be used again."""
+        """Whether the upstream connection can be reused."""
 
     def goes_as_it_is(self, lines: bytes) -> bool:
-        """Say whether what came is what a client of HTTP/1.1 gets that may ask again.
+        """Return whether the received bytes can be sent unchanged to a keep-alive client.
 
-        `lines` are to be shown.
+        `lines` is the head that the client should receive.
         """
         return lines is self.lines and len(lines) + 2 == self.size and self.length != UNTIL_CLOSED
 
 
 def read_answer(head: bytes, *, has_body: bool) -> AnswerHead:
-    """Read a head up to its empty line. `has_body`: the request was no HEAD.
+    """Parse a head, given without its empty line. `has_body` is False for HEAD requests.
 
-    Raises Malformed, also where the client could see another end of the body.
+    Raises MalformedMessage if the head is invalid or its framing is ambiguous.
     """
     low = head.lower()
     if not _FIRST.match(head):
-        raise Malformed("the answer does not begin with HTTP/1.1 and a status", 502)
+        raise Malformed("invalid response status line", 502)
     if head.count(b"\n") != head.count(b"\r\n"):
-        raise Malformed("a line of the answer does not end in CR LF", 502)
+        raise Malformed("response line does not end in CRLF", 502)
     status = int(low[9:12])
     keeps = low[7:8] == b"1"
     length = _length(low)
@@ -83,24 +80,24 @@ def _length(low: bytes) -> int:
     length = _value(low, b"\r\ncontent-length:")
     if at >= 0:
         if length is not None or _value(low, b"\r\ntransfer-encoding:") != b"chunked":
-            raise Malformed("the answer's length can be read in two ways", 502)
+            raise Malformed("ambiguous response framing", 502)
         return CHUNKED
     if length is None:
         return UNTIL_CLOSED
     if not is_number(length):
-        raise Malformed("the answer's Content-Length is not one number", 502)
+        raise Malformed("invalid Content-Length in the response", 502)
     return int(length)
 
 
 def _value(low: bytes, name: bytes) -> bytes | None:
-    """Return the value of a header that may be there once."""
+    """Return the value of a header that must not be repeated."""
     at = low.find(name)
     if at < 0:
         return None
     start = at + len(name)
     end = low.find(b"\r", start)
     if low.find(name, end) >= 0:
-        raise Malformed("the answer says its length twice", 502)
+        raise Malformed("duplicate framing header in the response", 502)
     return low[start:end].strip(b" \t")
 
 
@@ -114,23 +111,23 @@ _CONNECTION: Final = frozenset({b"connection"})
 
 @lru_cache(RECENT_MAX)
 def _closing(lines: bytes) -> bytes:
-    """Add that no other answer follows."""
+    """Set "Connection: close" in a head."""
     return without(lines[:-2], _CONNECTION) + b"\r\nConnection: close\r\n"
 
 
 class Rendition:
-    """One answer, on the wire. Only HTTP/1.0, which knows no chunks, gets another body."""
+    """Encodes one response. The body only changes for HTTP/1.0, where it is de-chunked."""
 
     __slots__ = ("_chunks", "head", "keeps")
 
     def __init__(self, answer: AnswerHead, lines: bytes, *, keeps: bool, is_old: bool) -> None:
-        """`lines` are to be shown, each ended by CR LF; `keeps`: the client may ask again."""
+        """`lines` is the head to send, each line ending in CRLF."""
         self._chunks: Chunks | None = None
         if answer.length == CHUNKED and is_old:
             self._chunks = Chunks()
             lines = without(lines[:-2], frozenset({b"transfer-encoding"})) + b"\r\n"
         self.keeps = keeps and answer.length != UNTIL_CLOSED and self._chunks is None
-        """The connection can be used again."""
+        """Whether the downstream connection can be reused."""
         if not self.keeps:
             lines = _closing(lines)
         elif is_old and not answer.says_keep_alive:

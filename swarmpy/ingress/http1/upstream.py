@@ -1,4 +1,4 @@
-"""A connection to one task, used for one request after the other."""
+"""Upstream HTTP/1.1 connections and their connection pool."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ from swarmpy.ingress.worker.splice import WORTH_BYTES, Splice
 
 HEAD_MAX_BYTES: Final = 65536
 SHORT_BYTES: Final = 16384
-"""The head of such a body waits for it to begin. Many servers send the two apart: so the client
-gets one packet, and another task can still be asked when this one dies in between."""
+"""For a body up to this size, the head is held until the body starts. Many servers send the two
+separately. Holding the head saves a packet and allows a retry if the task dies in between.
+"""
 CONNECT_S: Final = 3.0
 IDLE_S: Final = 60.0
 QUIET_S: Final = 3600.0
-"""Between two pieces of an answer: events may be rare."""
+"""Timeout between two pieces of a response. It is long because streamed events may be rare."""
 
 _IDLE: Final = 0
 _HEAD: Final = 1
@@ -30,7 +31,7 @@ _TUNNEL: Final = 3
 
 
 class Upstream(Standing):
-    """Where one task answers, and the connections to it that nobody uses now."""
+    """A task's address and its pool of idle connections."""
 
     __slots__ = ("_answer", "_head", "address", "idle", "is_gone", "pools", "shared")
 
@@ -39,24 +40,24 @@ class Upstream(Standing):
         self.address = (host, port)
         self._head: bytes = b""
         self._answer: AnswerHead | None = None
-        """What `_head`, the last one that came, means."""
+        """The parsed form of `_head`, the previous response head."""
         self.idle: list[Backend] = []
         self.shared: Connection | None = None
-        """One for all requests, where HTTP/2 is spoken."""
+        """The multiplexed connection, if the upstream uses HTTP/2."""
         self.pools: int = 0
-        """How many it is in."""
+        """Number of pools that contain this upstream."""
         self.is_gone: bool = False
-        """It gets no new requests: connections close when they are idle."""
+        """Whether it was removed from the table. Its connections close once they are idle."""
 
     def head(self, data: bytes, *, has_body: bool) -> AnswerHead | None:
-        """Return the head that `data` begins with; None: more must come. Raises Malformed."""
+        """Parse the head that starts `data`; None if incomplete. Raises MalformedMessage."""
         known = self._answer
         if known is not None and has_body and data[: known.size] == self._head:
             return known
         end = data.find(b"\r\n\r\n")
         if end < 0:
             if len(data) > HEAD_MAX_BYTES:
-                raise Malformed("the answer's head is too long", 502)
+                raise Malformed("response head is too long", 502)
             return None
         answer = read_answer(data[: end + 2], has_body=has_body)
         if has_body:
@@ -64,18 +65,18 @@ class Upstream(Standing):
         return answer
 
     def leave(self) -> None:
-        """Finish what is under way, and no more."""
+        """Let requests in flight finish and accept no new ones."""
         self.is_gone = True
         self.hang_up()
 
     def hang_up(self) -> None:
-        """Close the connections that nobody uses."""
+        """Close the idle connections."""
         while self.idle:
             self.idle.pop().close()
 
 
 class Backend(Connection):
-    """Reads as little of an answer as tells where it ends."""
+    """One upstream connection. It parses only enough of a response to find its end."""
 
     __slots__ = (
         "_asker", "_begun", "_body", "_is_reusable", "_patience_s", "_preamble", "_splice",
@@ -83,26 +84,26 @@ class Backend(Connection):
     )  # fmt: skip
 
     def __init__(self, loop: Loop, upstream: Upstream, preamble: bytes = b"") -> None:
-        """Begin to connect; for one request, if a `preamble` goes before it. Raises OSError."""
+        """Start connecting. A connection with a `preamble` is not reused. Raises OSError."""
         super().__init__(loop, dialled(upstream.address))
         loop.add(self, self._events)
         self.upstream = upstream
         self.idle_since: float = 0.0
         self.is_used: bool = False
-        """It has carried a request before this one."""
+        """Whether the connection has carried an earlier request."""
         self._asker: Asker | None = None
         self._state: int = _IDLE
         self._begun: bytes = b""
-        """A head of which more must come."""
+        """The incomplete response head received so far."""
         self._body = Body(0)
         self._splice: Splice | None = None
         self._preamble = preamble
         self._is_reusable: bool = True
         self._patience_s: float = 0.0
-        """For how long nothing may happen, either way."""
+        """Inactivity timeout, for both directions."""
 
     def ask(self, asker: Asker, request: bytes, timeout_s: float) -> bool:
-        """Send a request, or its beginning; say whether more of it may follow at once."""
+        """Send a request or its first part. Return False to pause the sender."""
         self._asker = asker
         self._state = _HEAD
         self._patience_s = timeout_s
@@ -114,19 +115,19 @@ class Backend(Connection):
         return False
 
     def more(self, data: bytes) -> bool:
-        """Send more of the request; say the same."""
+        """Send more of the request body. Return False to pause the sender."""
         if self.is_sent:
             self.on_progress()
         return self.write(data)
 
     def abandon(self) -> None:
-        """Nobody waits for the answer any more: what has not left yet, stays."""
+        """Close the connection and discard unsent data. The response is no longer needed."""
         self._asker, self._gathered = None, b""
         self.close()
 
     @property
     def is_awaited(self) -> bool:
-        """Say whether an answer has yet to begin."""
+        """Whether a request is waiting for its response to start."""
         return self._asker is not None and self._state == _HEAD
 
     def on_progress(self) -> None:
@@ -148,11 +149,11 @@ class Backend(Connection):
         else:
             asker.broken()
 
-    # --- the answer
+    # --- the response
 
     def on_data(self, data: bytes) -> None:
         asker = self._asker
-        if asker is None:  # nobody asked: this is no answer that could be trusted
+        if asker is None:  # unsolicited data: the connection can no longer be trusted
             self.upstream.idle.remove(self)
             self.close()
             return
@@ -177,7 +178,7 @@ class Backend(Connection):
         while (answer := self.upstream.head(data, has_body=asker.has_answer_body)) is not None:
             if answer.status >= 200 or answer.status == 101:
                 break
-            if not asker.begin(answer, data[: answer.size]):  # no answer yet
+            if not asker.begin(answer, data[: answer.size]):  # an informational response
                 self.read(more=False)
             data = data[answer.size :]
         else:
@@ -191,7 +192,7 @@ class Backend(Connection):
             return
         self._is_reusable = answer.keeps and not self._preamble
         self._state = _BODY
-        if answer.length >= 0 and answer.size + answer.length == len(data):  # most come at once
+        if answer.length >= 0 and answer.size + answer.length == len(data):  # the common case
             asker.begin(answer, data)
             if not self.is_closed:
                 self._done(asker)
@@ -212,7 +213,7 @@ class Backend(Connection):
         elif body.left >= WORTH_BYTES and not self.has_unsent:
             sink = asker.sink(body.left)
             if sink is not None:
-                with contextlib.suppress(OSError):  # without a pipe it is copied
+                with contextlib.suppress(OSError):  # fall back to copying
                     self._splice = Splice(self, sink, body.left)
                     self._recv = self._moved
 
@@ -225,7 +226,7 @@ class Backend(Connection):
         self.read(more=may_go_on)
 
     def _moved(self, _size: int) -> bytes:
-        """Let the kernel move the rest of a long body, where `recv` would make bytes of it."""
+        """Replace `recv` while the kernel splices the rest of a large body."""
         assert self._splice is not None
         assert self._asker is not None
         self.on_progress()
@@ -243,7 +244,7 @@ class Backend(Connection):
     def read(self, *, more: bool) -> None:
         super().read(more=more)
         if more and self._splice is not None:
-            self.on_event(IN)  # what is in the pipe makes no event
+            self.on_event(IN)  # data already in the pipe triggers no event
 
     def close(self) -> None:
         self._end_splice()
@@ -257,10 +258,10 @@ class Backend(Connection):
             self._done(asker)
 
     def _body_in(self, data: bytes, start: int) -> int:
-        """Return where the body ends in `data`, -1 if later; it goes on at `start`."""
+        """Scan `data` from `start`. Return the body's end offset, or -1 if it continues."""
         end = self._body.end_in(data, start)
         if 0 <= end < len(data):
-            self._is_reusable = False  # it says more than it was asked
+            self._is_reusable = False  # extra bytes after the response
         return end
 
     def on_end(self) -> None:
@@ -283,7 +284,7 @@ class Backend(Connection):
         asker.end()
 
     def release(self) -> None:
-        """Keep the connection for the next request, if both sides can."""
+        """Return the connection to the pool if it is reusable, or else close it."""
         is_done = self._unsent is None and not self.is_closed
         if not self._is_reusable or not is_done or self.upstream.is_gone:
             self.close()

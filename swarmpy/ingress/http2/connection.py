@@ -1,6 +1,6 @@
-"""HTTP/2 as frames on a connection, for either end.
+"""HTTP/2 framing, shared by downstream and upstream connections.
 
-ngh2 wraps nghttp2, which notices floods (resets, CONTINUATION, settings, pings).
+ngh2 wraps nghttp2, which detects floods of resets, CONTINUATION frames, settings and pings.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from swarmpy.ingress.worker.tls import TlsSession
 ENDS: Final = (StreamClosed, StreamReset)
 STREAMS_MAX: Final = 128
 WINDOW_BYTES: Final = 256 << 10
-"""What may come of one stream before it is taken on."""
+"""Flow-control window of one stream."""
 CONNECTION_WINDOW_BYTES: Final = 4 << 20
 QUEUED_MAX_BYTES: Final = 256 << 10
-"""Of one stream, for a slow peer; then whoever sends is told to pause."""
+"""Bytes queued per stream for a slow peer before the sender is paused."""
 HEADERS_MAX_BYTES: Final = 32 << 10
 NO_ERROR: Final = 0
 PROTOCOL_ERROR: Final = 1
@@ -31,17 +31,17 @@ INTERNAL_ERROR: Final = 2
 REFUSED_STREAM: Final = 7
 CANCEL: Final = 8
 ENHANCE_YOUR_CALM: Final = 11
-"""Why a stream or a connection ends (RFC 9113, 7)."""
+"""Error codes for streams and connections (RFC 9113, 7)."""
 
 
 def _goaway(why: int) -> bytes:
-    """Return the last frame of a session that makes none any more (RFC 9113, 6.8)."""
+    """Build a GOAWAY frame for a session that can no longer produce frames (RFC 9113, 6.8)."""
     length, kind, every_stream = 8, 7, 2**31 - 1
     return struct.pack(">xHB5xII", length, kind, every_stream, why)
 
 
 class Http2Connection(Connection):
-    """Either end of a connection; subclasses say what events mean."""
+    """Either end of an HTTP/2 connection. Subclasses handle the events."""
 
     __slots__ = ("_is_marked", "_paused", "session")
 
@@ -65,20 +65,20 @@ class Http2Connection(Connection):
         self.session.set_local_window_size(CONNECTION_WINDOW_BYTES)
         self._is_marked: bool = False
         self._paused: set[int] = set()
-        """Streams whose sender waits for room."""
+        """Streams whose sender is paused."""
         self.mark()
 
     # --- for subclasses
 
     def on_frame(self, event: Event) -> None:
-        """Take one event of a stream."""
+        """Handle one stream event."""
         raise NotImplementedError
 
     def on_room(self, stream_id: int) -> None:
-        """More may be sent on a stream."""
+        """Called when a paused stream can accept more data."""
         raise NotImplementedError
 
-    # --- what comes
+    # --- receiving
 
     def on_turn(self) -> None:
         if not self.is_closed:
@@ -100,21 +100,21 @@ class Http2Connection(Connection):
         self.mark()
 
     def take(self, stream_id: int, size: int) -> None:
-        """Let as many bytes come again on a stream."""
+        """Return `size` bytes to a stream's flow-control window."""
         if size:
             with contextlib.suppress(ngh2.NGH2Error):  # the stream has ended
                 self.session.acknowledge_received_data(size, stream_id)
             self.mark()
 
-    # --- what goes
+    # --- sending
 
     def send_data(self, stream_id: int, data: bytes) -> bool:
-        """Say whether more may come at once; if not, `on_room` is called."""
+        """Queue data. Return False to pause the sender until `on_writable` is called."""
         if data:
             try:
                 self.session.send_data(stream_id, data)
             except ngh2.NGH2Error:
-                return True  # it has ended; `on_frame` tells, or has told
+                return True  # the stream has ended, which `on_frame` reports
             self.mark()
         if self.queued_bytes(stream_id) <= QUEUED_MAX_BYTES:
             return True
@@ -122,14 +122,14 @@ class Http2Connection(Connection):
         return False
 
     def queued_bytes(self, stream_id: int) -> int:
-        """Return how much of a stream's body the other side has yet to take."""
+        """Return the number of body bytes that are queued on a stream."""
         try:
             return self.session.queued_body_size(stream_id)
         except ngh2.NGH2Error:
             return 0
 
     def mark(self) -> None:
-        """Send once all events of this turn are worked on: many frames go in one packet."""
+        """Flush at the end of this loop iteration, so that many frames share a packet."""
         if not self._is_marked:
             self._is_marked = True
             self.loop.turn_ended.append(self)
@@ -138,7 +138,7 @@ class Http2Connection(Connection):
         self.flush_frames()
 
     def flush_frames(self) -> None:
-        """Send what there is, as far as the other side takes it."""
+        """Send pending frames until the socket would block."""
         session = self.session
         while not self.has_unsent and (data := session.data_to_send(QUEUED_MAX_BYTES)):
             self.write(data)

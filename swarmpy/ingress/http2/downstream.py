@@ -1,4 +1,4 @@
-"""A client that speaks HTTP/2: each of its streams is an exchange."""
+"""A downstream HTTP/2 connection. Each stream is one exchange."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"
-"""What a client begins with that knows without asking that HTTP/2 is spoken here."""
+"""The start of the connection preface, sent by clients with prior knowledge of HTTP/2."""
 
 
 class Http2Client(Http2Connection):
-    """Finds out which stream something is for."""
+    """Dispatches events to streams."""
 
     __slots__ = ("_forwarded", "_streams", "router")
 
@@ -53,7 +53,7 @@ class Http2Client(Http2Connection):
         elif isinstance(event, DataReceived):
             stream = self._streams.get(event.stream_id)
             if stream is None:
-                self.take(event.stream_id, len(event.data))  # it was answered already
+                self.take(event.stream_id, len(event.data))  # the response is already complete
             else:
                 stream.on_data(event.data, is_last=event.end_stream)
         elif isinstance(event, TrailersReceived):
@@ -81,7 +81,7 @@ class Http2Client(Http2Connection):
         stream.start(is_whole=event.end_stream)
 
     def answer(self, stream_id: int, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
-        """Send what the router itself answers."""
+        """Send a local reply."""
         text = text_of(reply, request_id)
         fields = [
             (b":status", b"%d" % reply.status),
@@ -90,17 +90,17 @@ class Http2Client(Http2Connection):
             (b"content-length", b"%d" % len(text)),
             (b"x-request-id", request_id),
         ]
-        with contextlib.suppress(NGH2Error):  # the client wants no answer any more
+        with contextlib.suppress(NGH2Error):  # the client has closed the stream
             self.session.send_response(stream_id, fields, end_stream=not has_body)
             if has_body:
                 self.session.send_data(stream_id, text, end_stream=True)
         self.mark()
 
     def forget(self, stream_id: int) -> None:
-        """Its exchange is over."""
+        """Remove a stream whose exchange has finished."""
         stream = self._streams.pop(stream_id, None)
         if stream is not None:
-            stream.has_room()  # what nobody took would be missing in the connection's window
+            stream.has_room()  # return unconsumed bytes to the connection window
         if not self._streams:
             self.deadline = self.loop.now + IDLE_S
 
@@ -109,10 +109,10 @@ class Http2Client(Http2Connection):
         if stream is not None:
             stream.exchange.take_more()
 
-    # --- the end
+    # --- closing
 
     def leave_if_idle(self) -> None:
-        """Take no more requests, and end when those under way are done."""
+        """Send GOAWAY: accept no new requests and close when those in flight finish."""
         self.session.send_goaway(NO_ERROR)
         self.mark()
 
@@ -136,7 +136,7 @@ class Http2Client(Http2Connection):
 
 
 class Stream:
-    """One request. Implements `Front`."""
+    """One request. Implements `Downstream`."""
 
     __slots__ = (
         "_chunks", "_client", "_has_ended", "_held_bytes", "_id", "_is_chunked", "_taken_at",
@@ -148,13 +148,13 @@ class Stream:
         self._id = stream_id
         self._is_chunked = request.headers.hop.is_chunked
         self._held_bytes: int = 0
-        """What came, and no task has taken: as much less may come."""
+        """Request bytes not yet forwarded. They still count against the flow-control window."""
         self._chunks: Chunks | None = None
-        """Of the answer."""
+        """Set if the response is chunked."""
         self._has_ended: bool = False
         self._taken_bytes: int = -1
         self._taken_at: float = 0.0
-        """When the client was last seen to have taken more of the answer, or all there was."""
+        """When the client last consumed response data or had none pending."""
         self.exchange = Exchange(client.router, request, self)
 
     # --- the request
@@ -182,7 +182,7 @@ class Stream:
             self._client.take(self._id, self._held_bytes)
             self._held_bytes = 0
 
-    # --- the answer
+    # --- the response
 
     def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
         session = self._client.session
@@ -195,10 +195,10 @@ class Stream:
         if answer.length == CHUNKED:
             self._chunks = Chunks()
         body = came[answer.size :]
-        # gRPC takes an error for one only when the stream ends with the fields themselves.
-        try:  # `suppress` would take a twentieth of the time of a request
+        # gRPC recognizes a trailers-only error only if the HEADERS frame ends the stream.
+        try:  # `suppress` would add 5% to the cost of a request
             session.send_response(self._id, fields, end_stream=not answer.length)
-            if 0 < len(body) == answer.length:  # most come at once
+            if 0 < len(body) == answer.length:  # the common case
                 session.send_data(self._id, body, end_stream=True)
         except NGH2Error:
             return True
@@ -214,16 +214,16 @@ class Stream:
         return self._client.send_data(self._id, data)
 
     def sink(self) -> None:
-        """A body goes in frames."""
+        """Return None: a body that is sent in frames cannot be spliced."""
 
     def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
         self._client.answer(self._id, reply, request_id, has_body=has_body)
         self._client.forget(self._id)
 
-    # --- the end
+    # --- closing
 
     def on_deadline(self, now: float) -> None:
-        """End it if it has waited for too long: for a task, or for its client."""
+        """End the stream if it has waited too long for upstream capacity or for the client."""
         exchange, queued = self.exchange, self._client.queued_bytes(self._id)
         if exchange.is_waiting:
             if now - exchange.begun_at >= ROOM_S:

@@ -1,4 +1,4 @@
-"""HTTP/2 fields as header lines, and back: tasks, routes and filters know only the latter."""
+"""Converts between HTTP/2 header fields and the HTTP/1.1 lines that routes and filters use."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ CHUNKED_LINE: Final = b"Transfer-Encoding: chunked"
 
 
 def request_of(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes]:
-    """Return "METHOD PATH" and header lines. A body without a length is chunked.
+    """Return "METHOD PATH" and the header lines. A body without a length becomes chunked.
 
-    Raises Malformed: it names no method, path or host.
+    Raises MalformedMessage if the method or the path is missing.
     """
     pseudo: dict[bytes, bytes] = {}
     lines: list[bytes] = []
@@ -31,7 +31,7 @@ def request_of(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes
         if name[:1] == b":":
             pseudo[name] = value
         elif name == b"cookie":
-            cookies.append(value)  # RFC 9113, 8.2.3: in pieces only here
+            cookies.append(value)  # RFC 9113, 8.2.3: only HTTP/2 may split cookies
         elif name == b"host":
             host = value
         else:
@@ -45,12 +45,12 @@ def request_of(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes
     try:
         return pseudo[b":method"] + b" " + pseudo[b":path"], b"\r\n".join(lines)
     except KeyError:
-        raise Malformed("a request without a method or a path") from None
+        raise Malformed("request has no :method or :path") from None
 
 
 @lru_cache(RECENT_MAX)
 def fields_of(lines: bytes) -> tuple[Field, ...]:
-    """Return header lines, each ended by CR LF, as fields; without what means only HTTP/1.1."""
+    """Convert CRLF-terminated header lines to fields, without the hop-by-hop headers."""
     fields = []
     for line in lines[:-2].split(b"\r\n"):
         name, _, value = line.partition(b":")
@@ -62,14 +62,14 @@ def fields_of(lines: bytes) -> tuple[Field, ...]:
 
 @lru_cache(RECENT_MAX)
 def response_of(head: bytes) -> tuple[Field, ...]:
-    """Return the same of an answer's head, with its status."""
+    """Convert a response head to fields, including `:status`."""
     return ((b":status", head[9:12]), *fields_of(head.partition(b"\r\n")[2]))
 
 
 def call_of(first: bytes, lines: bytes) -> tuple[list[Field], int]:
-    """Return the fields of a request from its first line and headers, and how long its body is.
+    """Convert a request line and headers to fields, and return them with the body length.
 
-    That is what `AnswerHead.length` says of an answer: bytes, or CHUNKED.
+    The length is a number of bytes or CHUNKED, as in `ResponseHead.length`.
     """
     method, path, _ = first.split(b" ")
     length = CHUNKED if b"\ntransfer-encoding:" in b"\n" + lines.lower() else 0
@@ -88,12 +88,12 @@ def call_of(first: bytes, lines: bytes) -> tuple[list[Field], int]:
         (b":path", path),
         (b":authority", authority),
     ]
-    # gRPC servers answer nobody who might lose their trailers.
+    # gRPC servers reject requests without "te: trailers".
     return [*pseudo, *fields, (b"te", b"trailers")], length
 
 
 def answer_of(fields: Iterable[Field], *, has_body: bool) -> AnswerHead:
-    """Return an answer's head as HTTP/1.1 has it. A body without a length is chunked."""
+    """Convert fields to an HTTP/1.1 response head. A body without a length becomes chunked."""
     status, length = b"", CHUNKED
     lines = [b""]
     for name, value in fields:

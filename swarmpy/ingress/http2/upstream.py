@@ -1,7 +1,7 @@
-"""A connection to a task that speaks HTTP/2, as gRPC does: many requests at the same time.
+"""A multiplexed upstream HTTP/2 connection, as used for gRPC.
 
-What is asked comes as HTTP/1.1 has it, and so does the answer go back: a body without a length as
-chunks, trailers behind the last one.
+Requests and responses are exchanged with the rest of the worker in HTTP/1.1 form: a body without a
+length is chunked, and trailers follow the last chunk.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ from swarmpy.ingress.worker.protocols import DROPPED, LATE, REFUSED, WRONG, Aske
 
 
 class Http2Backend(Http2Connection):
-    """Finds out which call something is for."""
+    """Dispatches events to streams."""
 
     __slots__ = ("_begun_at", "_calls", "_idle_since", "_is_connected", "upstream")
 
     def __init__(self, loop: Loop, upstream: Upstream) -> None:
-        """Begin to connect. Raises OSError: this machine cannot."""
+        """Start connecting. Raises OSError if no socket can be created."""
         super().__init__(loop, dialled(upstream.address), None, is_server=False)
         loop.add(self, self._events)
         self.upstream = upstream
@@ -48,28 +48,28 @@ class Http2Backend(Http2Connection):
         self._is_connected: bool = False
         self._begun_at: float = loop.now
         self._idle_since: float = loop.now
-        self.deadline = 0.0  # at every look
+        self.deadline = 0.0  # run `on_deadline` at every sweep
 
     @property
     def has_room(self) -> bool:
-        """Say whether one more request can go here."""
+        """Whether the connection can accept another request."""
         is_open = not self.is_closed and self.session.can_send_request
         return is_open and len(self._calls) < STREAMS_MAX
 
     @property
     def is_awaited(self) -> bool:
-        """Say whether an answer has yet to begin."""
+        """Whether a request is waiting for its response to start."""
         return any(not call.has_begun for call in self._calls.values())
 
     def begin(self, call: Call, fields: list[Field], *, is_whole: bool) -> int:
-        """Open a stream and return its number."""
+        """Open a stream and return its id."""
         stream_id = self.session.send_request(fields, end_stream=is_whole)
         self._calls[stream_id] = call
         self.mark()
         return stream_id
 
     def forget(self, stream_id: int, *, is_done: bool) -> None:
-        """Nobody waits for a stream any more; the task need not go on if it is not done."""
+        """Remove a stream, and cancel it unless it is done."""
         if self._calls.pop(stream_id, None) is not None and not is_done:
             with contextlib.suppress(NGH2Error):  # it has just ended
                 self.session.reset_stream(stream_id, CANCEL)
@@ -116,7 +116,7 @@ class Http2Backend(Http2Connection):
 
 
 class Call:
-    """One request and its answer: what an exchange else has a `Backend` for."""
+    """One request and its response. The HTTP/2 counterpart of `Http1Upstream`."""
 
     __slots__ = (
         "_backend", "_body", "_held_bytes", "_is_chunked", "_patience_s", "_stream_id", "asker",
@@ -128,21 +128,21 @@ class Call:
         self.asker = asker
         self.deadline: float = 0.0
         self.is_used: bool = False
-        """Streams are always new."""
+        """Always False, because streams are never reused."""
         self._stream_id: int = 0
         self._patience_s: float = 0.0
-        """For how long nothing may happen, either way."""
+        """Inactivity timeout, for both directions."""
         self._body = Body(0)
-        """Of the request."""
+        """Framing of the request body."""
         self._is_chunked: bool = False
-        """The answer is shown so."""
+        """Whether the response is passed on with chunked encoding."""
         self.has_begun: bool = False
         self._held_bytes: int = 0
 
     # --- the request
 
     def ask(self, asker: Asker, request: bytes, timeout_s: float) -> bool:
-        """Send a request, or its beginning; say whether more of it may follow at once."""
+        """Send a request or its first part. Return False to pause the sender."""
         self.asker = asker
         self._patience_s = timeout_s
         self._on_progress()
@@ -154,7 +154,7 @@ class Call:
         return self.more(body) if length else True
 
     def more(self, data: bytes) -> bool:
-        """Send more of the body; say the same."""
+        """Send more of the request body. Return False to pause the sender."""
         self._on_progress()
         session, chunks = self._backend.session, self._body.chunks
         payload = data
@@ -172,7 +172,7 @@ class Call:
             elif is_last:
                 session.end_stream(self._stream_id)
         except NGH2Error:
-            return True  # the task wants no more; its answer, or the end, is on its way
+            return True  # the upstream closed the stream; a response or reset follows
         self._backend.mark()
         return may_go_on
 
@@ -183,7 +183,7 @@ class Call:
     def _on_progress(self) -> None:
         self.deadline = self._backend.loop.now + self._patience_s
 
-    # --- the answer
+    # --- the response
 
     def on_frame(self, event: Event) -> None:
         if isinstance(event, InformationalResponseReceived):
@@ -219,29 +219,29 @@ class Call:
             self.asker.end()
 
     def read(self, *, more: bool) -> None:
-        """Take more of the answer, or leave it to wait."""
+        """Resume or pause reading the response."""
         if more:
             self._backend.take(self._stream_id, self._held_bytes)
             self._held_bytes = 0
 
-    # --- the end
+    # --- closing
 
     def release(self) -> None:
-        """All went well."""
-        self.read(more=True)  # or it would be missing in the connection's window
+        """Finish a stream that completed normally."""
+        self.read(more=True)  # return held bytes to the connection window
         self._backend.forget(self._stream_id, is_done=True)
 
     def close(self) -> None:
-        """Stop it: the answer came before the end of the request."""
+        """Cancel the stream, for example if the response ended before the request."""
         self.read(more=True)
         self._backend.forget(self._stream_id, is_done=False)
 
     def abandon(self) -> None:
-        """Nobody waits for the answer any more."""
+        """Cancel the stream. The response is no longer needed."""
         self.close()
 
     def fail(self, why: int) -> None:
-        """End it before the end of the answer; `why` is what `Asker.unanswered` takes."""
+        """Abort the stream. `reason` is as for `ResponseHandler.on_no_response`."""
         self.close()
         if self.has_begun:
             self.asker.broken()
@@ -250,7 +250,7 @@ class Call:
 
 
 def call_to(loop: Loop, upstream: Upstream, asker: Asker) -> Call:
-    """Return a new call on the connection that all share. Raises OSError: there can be none."""
+    """Return a new stream on the shared connection. Raises OSError if it cannot connect."""
     shared = upstream.shared
     if not isinstance(shared, Http2Backend) or not shared.has_room:
         shared = upstream.shared = Http2Backend(loop, upstream)

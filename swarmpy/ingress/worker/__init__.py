@@ -1,0 +1,1 @@
+"""The worker process, which proxies requests on an epoll loop."""

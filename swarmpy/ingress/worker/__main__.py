@@ -1,4 +1,4 @@
-"""Runs one worker: `python -m swarmpy.ingress.worker FD`, a socket to its daemon."""
+"""Worker entry point: `python -m swarmpy.ingress.worker FD`, where FD is the control socket."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from swarmpy.linux import drop_privileges
 
 
 def _tell_bug(error: Exception) -> None:
-    """Without its message, which may quote a request."""
+    """Log the traceback without the error message, which may quote a request."""
     where = "".join(format_tb(error.__traceback__))
     _tell_once(f"ingress_connection_crashed: {type(error).__name__}\n{where}")
 
 
 @cache
 def _tell_once(text: str) -> None:
-    """Whoever has found a bug can meet it again and again."""
+    """Write each text only once, because a client can trigger a bug repeatedly."""
     sys.stderr.write(text)
 
 
 def main() -> None:
-    """Serve until the daemon closes the socket, or says so and all is done."""
+    """Serve until the daemon closes the control socket or a drain completes."""
     load_hash_backends()
     drop_privileges()  # the daemon opens all listening sockets and passes them in
     loop = Loop(_tell_bug)
@@ -40,7 +40,7 @@ def main() -> None:
     end.setblocking(False)
     loop.add(Control(router, end), IN)
     gc.collect()
-    gc.freeze()  # what is here stays: no collection needs to look at it again
+    gc.freeze()  # these objects are permanent, so exclude them from collections
     loop.run()
 
 

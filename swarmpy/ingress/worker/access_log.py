@@ -1,4 +1,4 @@
-"""Which requests are told: all that fail, and of the others a share."""
+"""The access log: every 5xx response and a sample of the others."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from swarmpy.core.routes.request import Request
 from swarmpy.pb.ingress_local_pb2 import IngressRequest, IngressRequests
 
 TOLD_MAX: Final = 100
-"""Between two calls of `taken`. A flood of errors must not become a flood of lines."""
+"""Maximum entries between two flushes, so that a flood of errors does not flood the log."""
 
 
 class AccessLog:
-    """Collects them until the daemon is told."""
+    """Buffers entries until they are sent to the daemon."""
 
     __slots__ = ("_left", "_requests", "_untold", "every")
 
     def __init__(self) -> None:
         self.every: int = 100
-        """Of so many that do not fail one is told; 0: none."""
+        """One in this many requests is sampled. 0 disables sampling."""
         self._left: int = 1
         self._requests: list[IngressRequest] = []
         self._untold: int = 0
 
     def wants(self, status: int) -> bool:
-        """Say whether to `add` a request that was answered so."""
+        """Return whether to `add` a request with this response status."""
         self._left -= 1
         if self._left <= 0 < self.every:
             self._left = self.every
@@ -36,7 +36,7 @@ class AccessLog:
         return False
 
     def add(self, name: bytes, request: Request, status: int, took_s: float) -> IngressRequest:
-        """Return what will be told of it, for the caller to say more."""
+        """Add an entry and return it, so that the caller can fill in more fields."""
         told = IngressRequest(
             id=name.decode(),
             client=request.forwarded.client,
@@ -49,7 +49,7 @@ class AccessLog:
         return told
 
     def taken(self) -> IngressRequests | None:
-        """Return what is to be told, once."""
+        """Return the buffered entries and clear the buffer."""
         if not self._requests:
             return None
         told = IngressRequests(requests=self._requests, untold=self._untold)

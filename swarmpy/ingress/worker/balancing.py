@@ -1,7 +1,4 @@
-"""Chooses which upstream of a pool gets a request.
-
-How one upstream does, as seen by one router: the smaller its cost, the sooner it is chosen.
-"""
+"""Load balancing and outlier detection, based on each worker's own upstream statistics."""
 
 from __future__ import annotations
 
@@ -17,11 +14,11 @@ from swarmpy.pb.http_pb2 import (
 )
 
 FIRST_GUESS_S: Final = 0.001
-"""Of whom nothing is known: somebody new is tried at once, but not by everybody."""
+"""Latency assumed for a new upstream, so that it is tried at once but not flooded."""
 MEMORY_S: Final = 10.0
-"""After this long without an answer a latency counts half, so that who was slow is tried again."""
+"""A latency counts half after this long without a response, so slow upstreams are tried again."""
 FAILURE_S: Final = 1.0
-"""What a failed request counts as, at least: an error that comes fast is no good answer."""
+"""Minimum latency recorded for a failure, so that fast errors do not attract traffic."""
 GATEWAY_ERRORS_MAX: Final = 5
 REFUSALS_MAX: Final = 3
 EJECTED_MIN_S: Final = 5.0
@@ -29,7 +26,7 @@ EJECTED_MAX_S: Final = 30.0
 
 
 class Standing:
-    """Counts and times of one upstream."""
+    """Counters, latency and outlier detection state of one upstream."""
 
     __slots__ = (
         "_answered_at",
@@ -51,7 +48,7 @@ class Standing:
         self.requests: int = 0
         self.failures: int = 0
         self.is_unhealthy: bool = False
-        """Its health check fails."""
+        """Whether its health check is failing."""
         self.ejected_until: float = 0.0
         self._ejections: int = 0
         self._errors: int = 0
@@ -60,23 +57,23 @@ class Standing:
         self._answered_at: float = 0.0
 
     def begin(self) -> None:
-        """Note that a request goes there."""
+        """Record the start of a request."""
         self.in_flight += 1
         self.requests += 1
 
     def latency_s(self, now: float) -> float:
-        """Return the smoothed time to the first byte, as far as it still counts."""
+        """Return the smoothed time to first byte, after decay."""
         return self.cost(now) / (self.in_flight + 1)
 
     def cost(self, now: float) -> float:
-        """Return how long a new request would take, roughly."""
+        """Estimate the latency of a new request. The upstream with the lower cost is preferred."""
         fading = 1.0 + (now - self._answered_at) / MEMORY_S
         return self._latency_s / fading * (self.in_flight + 1)
 
     def answered(self, now: float, took_s: float, *, is_error: bool) -> bool:
-        """Note an answer; say whether the upstream had better be left alone for a while.
+        """Record a response. Return whether the upstream should be ejected.
 
-        A slower answer counts at once, a faster one bit by bit (peak EWMA).
+        A slower response takes effect at once, and a faster one gradually (peak EWMA).
         """
         if is_error:
             took_s = max(took_s, FAILURE_S)
@@ -90,20 +87,20 @@ class Standing:
         return self._errors >= GATEWAY_ERRORS_MAX
 
     def refused(self, now: float) -> bool:
-        """Note a connection that could not be made; say the same."""
+        """Record a connection failure. Return whether the upstream should be ejected."""
         self._refusals += 1
         return self.answered(now, FAILURE_S, is_error=True) or self._refusals >= REFUSALS_MAX
 
     def why_left_alone(self, now: float) -> str:
-        """Return why it gets no requests now; "" when it does."""
+        """Return why the upstream receives no requests, or "" if it does."""
         if self.is_unhealthy:
-            return "its health check fails"
+            return "health check is failing"
         if self.ejected_until > now:
-            return f"too many requests failed; tried again in {self.ejected_until - now:.0f} s"
+            return f"too many requests failed; retrying in {self.ejected_until - now:.0f} s"
         return ""
 
     def eject(self, now: float) -> None:
-        """Leave it alone: twice as long each time it comes back and fails."""
+        """Eject the upstream. The duration doubles with each consecutive ejection."""
         self.ejected_until = now + min(EJECTED_MIN_S * 2**self._ejections, EJECTED_MAX_S)
         self._ejections += 1
         self._errors = self._refusals = 0
@@ -113,7 +110,7 @@ One = TypeVar("One", bound=Standing)
 
 
 class Choice(Generic[One]):
-    """The upstreams of a pool, and who is next."""
+    """Picks an upstream of a pool for each request."""
 
     __slots__ = ("_balancing", "_drawn", "_in_flight_max", "_turn", "upstreams")
 
@@ -131,14 +128,14 @@ class Choice(Generic[One]):
         self._turn = 0
 
     def next(self, now: float, client: str, avoid: Standing | None) -> One | None:
-        """Return whom to ask, `avoid` only if nobody else is left; None: all have their fill."""
+        """Pick an upstream, using `avoid` only as a last resort. None if all are at capacity."""
         if self._balancing:
             return self._best(self._usable(now, avoid), client)
         upstreams = self.upstreams
         count = len(upstreams)
         if count > 1 and avoid is None:
-            # The usual case, without looking at everybody: two at random. Whatever a linear
-            # congruential generator lacks, nobody will notice here.
+            # The common case is power of two choices, which avoids a scan. A linear congruential
+            # generator is random enough for that.
             self._drawn = drawn = self._drawn * 75 % 65537
             first = drawn % count
             second = (first + 1 + drawn // count % (count - 1)) % count
@@ -150,13 +147,13 @@ class Choice(Generic[One]):
         return min(usable, key=lambda each: each.cost(now)) if usable else None
 
     def failed(self, upstream: Standing, now: float) -> None:
-        """Eject an upstream, unless half of the pool is gone already: all are better than few."""
+        """Eject an upstream, unless more than half of the pool would then be ejected."""
         gone = sum(one.ejected_until > now for one in self.upstreams)
         if (gone + 1) * 2 <= len(self.upstreams):
             upstream.eject(now)
 
     def is_usable(self, one: Standing, now: float) -> bool:
-        """Say whether it is well and has room."""
+        """Return whether the upstream is healthy, not ejected and below its request limit."""
         return (
             one.ejected_until <= now
             and not one.is_unhealthy
@@ -164,7 +161,7 @@ class Choice(Generic[One]):
         )
 
     def _usable(self, now: float, avoid: Standing | None) -> list[One]:
-        """Return who can be asked; when nobody is well, whoever has room."""
+        """Return the usable upstreams or, if there are none, all that have capacity."""
         well = [one for one in self.upstreams if one is not avoid and self.is_usable(one, now)]
         if well:
             return well

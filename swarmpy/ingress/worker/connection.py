@@ -1,4 +1,4 @@
-"""A socket that never waits: what cannot be sent yet is kept, and its sender is told to pause."""
+"""A non-blocking connection with write buffering and backpressure."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from swarmpy.ingress.worker.loop import ENDED, IN, OUT, Handler, Loop
 from swarmpy.ingress.worker.tls import TlsSession
 
 READ_BYTES: Final = 120 << 10
-"""As cheap as less; from 128 KiB on every read would map fresh memory."""
+"""Costs no more than a smaller read. From 128 KiB, every read would mmap new memory."""
 GATHERED_MAX_BYTES: Final = 16384
-"""More goes at once, while the processor's caches have it."""
+"""Larger writes are sent immediately, while the data is still in the CPU cache."""
 _MORE: Final = int(socket.MSG_MORE)
-"""What follows at once, or the end, goes in the same packet."""
+"""Lets the next write, or the FIN, share the packet."""
 
 
 class Connection(Handler):
-    """Bytes both ways, with or without TLS."""
+    """A bidirectional byte stream, with or without TLS."""
 
     __slots__ = (
         "_events", "_gathered", "_recv", "_send", "_socket", "_unsent", "is_closed", "is_sent",
@@ -35,30 +35,30 @@ class Connection(Handler):
         self._send = sock.send
         self._gathered: bytes = b""
         self.is_sent: bool = False
-        """Something has left this machine since this was last set to False."""
+        """Whether any data has been sent since this was last reset."""
         self._unsent: bytearray | None = None
         self._events: int = IN
         self.is_closed: bool = False
 
     def take_over(self, before: Connection) -> None:
-        """Go on in the place of a connection that only found out what is spoken."""
+        """Replace the handler that negotiated the protocol on this socket."""
         before.send()
         self._unsent = before._unsent
         self._events = before._events
         self.loop.replace(self)
 
-    # --- what comes
+    # --- receiving
 
     def on_data(self, data: bytes) -> None:
-        """Take what the other side sent: never nothing."""
+        """Handle received data, which is never empty."""
         raise NotImplementedError
 
     def on_end(self) -> None:
-        """The other side sends no more, or the connection broke."""
+        """Called when the peer has stopped sending or the connection has failed."""
         raise NotImplementedError
 
     def on_drained(self) -> None:
-        """Everything that was kept has been sent."""
+        """Called when the write buffer has been flushed."""
         raise NotImplementedError
 
     def on_event(self, events: int) -> None:
@@ -75,7 +75,7 @@ class Connection(Handler):
                     return
         except BlockingIOError:
             return
-        except OSError:  # SSLError is one, also where the client says that it ends
+        except OSError:  # includes SSLError, which is also raised for close_notify
             data = b""
         if data:
             self.on_data(data)
@@ -83,22 +83,22 @@ class Connection(Handler):
             self.on_end()
 
     def on_bug(self, error: Exception) -> None:
-        """End as if it had broken: whoever waits for it knows what to do then."""
+        """Treat the error as a connection failure, which every caller already handles."""
         if not self.is_closed:
             self.on_end()
             self.close()
 
     def read(self, *, more: bool) -> None:
-        """Take more from the other side, or leave it to wait."""
+        """Resume or pause reading."""
         if more != bool(self._events & IN):
             self._want(self._events ^ IN)
 
-    # --- what goes
+    # --- sending
 
     def write(self, data: bytes) -> bool:
-        """Send, at the end of this turn or later; say whether more may follow at once.
+        """Queue data for the end of this loop iteration. Return False to pause the sender.
 
-        If not, `on_drained` comes, or `on_end` when nobody is there any more.
+        After False, `on_drained` is called, or `on_end` if the peer is gone.
         """
         if self._gathered or self._unsent is not None or len(data) > GATHERED_MAX_BYTES:
             self._gathered += data
@@ -108,7 +108,7 @@ class Connection(Handler):
         return True
 
     def send(self, flags: int = 0) -> bool:
-        """Send now what was written; say whether all of it has gone."""
+        """Send the queued data now. Return whether all of it was sent."""
         data, self._gathered = self._gathered, b""
         if not data:
             return self._unsent is None
@@ -122,7 +122,7 @@ class Connection(Handler):
         except BlockingIOError:
             sent = 0
         except OSError:
-            return False  # the kernel tells of it until the connection is closed
+            return False  # epoll keeps reporting the error until the socket is closed
         if sent == len(data):
             self.is_sent = True
             return True
@@ -137,7 +137,7 @@ class Connection(Handler):
         return self._unsent is not None
 
     def await_room(self) -> None:
-        """Call `on_drained` when the other side takes more."""
+        """Call `on_drained` when the socket becomes writable."""
         self.on_progress()
         self._unsent = bytearray()
         self._want(self._events | OUT)
@@ -148,7 +148,7 @@ class Connection(Handler):
         except BlockingIOError:
             return
         except OSError:
-            self._unsent = None  # but what came before the end can still be read
+            self._unsent = None  # data received before the failure can still be read
             self._want(self._events & ~OUT)
             return
         if sent < len(unsent):
@@ -160,7 +160,7 @@ class Connection(Handler):
         self.on_drained()
 
     def on_progress(self) -> None:
-        """Something has been sent, but not all."""
+        """Called after a partial write."""
 
     def _want(self, events: int) -> None:
         if events != self._events and not self.is_closed:
@@ -168,14 +168,14 @@ class Connection(Handler):
             self.loop.change(self, events)
 
     def finish(self) -> bool:
-        """Say that nothing more comes; the other side may still send. False: when it is drained."""
+        """Shut down the sending side. If this returns False, call it again once drained."""
         try:
             if self.send(_MORE):
                 if self.tls is not None:
                     self._send(self.tls.farewell(), _MORE)
                 self._socket.shutdown(socket.SHUT_WR)
         except OSError:
-            return True  # it has gone already
+            return True  # the peer has already disconnected
         return self._unsent is None
 
     def close(self) -> None:
@@ -188,12 +188,12 @@ class Connection(Handler):
 
 
 def dialled(address: tuple[str, int]) -> socket.socket:
-    """Return a socket that begins to connect. Raises OSError: this machine cannot."""
+    """Start a non-blocking connect. Raises OSError if no socket can be created."""
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        sock.connect_ex(address)  # what is wrong is told by the first send
+        sock.connect_ex(address)  # the first send reports any error
     except OSError:
         sock.close()
         raise

@@ -1,4 +1,4 @@
-"""Obeys the daemon: its orders come on a socket that only the two of them hold."""
+"""Handles the daemon's commands, which arrive on a private socket pair."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ _LENGTH: Final = struct.Struct(">I")
 
 
 class Control(Connection):
-    """The worker's end. Whoever closes the other ends the worker."""
+    """The worker's end of the control socket. The worker exits when the other end closes."""
 
     __slots__ = ("_answered", "_begun", "_certificates", "_descriptors", "_listeners", "_router")
 
     def __init__(self, router: Router, sock: socket.socket) -> None:
         super().__init__(router.loop, sock)
-        self.deadline = 0.0  # at every look
+        self.deadline = 0.0  # run `on_deadline` at every sweep
         self._recv = self._received
         self._router = router
         self._certificates = Certificates()
         self._listeners: list[Listener] = []
         self._descriptors: list[int] = []
         self._answered: int = 0
-        """Of the newest table that the daemon heard this of."""
+        """The newest table version that was reported as drained."""
         self._begun: bytes = b""
-        """Of an order that has not come whole."""
+        """The incomplete command received so far."""
 
     def _received(self, size: int) -> bytes:
         data, descriptors, _, _ = socket.recv_fds(
@@ -91,7 +91,7 @@ class Control(Connection):
             listener = Listener(door, sock)
             self._listeners.append(listener)
             router.loop.add(listener, IN)
-        gc.freeze()  # the table is there, and most of it stays, too
+        gc.freeze()  # the table is loaded, and most of it is long-lived
 
     def _follow(self, change: IngressChange) -> None:
         refusal = self._router.site.follow(change)
@@ -110,7 +110,7 @@ class Control(Connection):
     def _drain(self) -> None:
         self._router.is_draining = True
         for listener in self._listeners:
-            listener.on_event(0)  # who has come already
+            listener.on_event(0)  # accept connections that are already in the backlog
             listener.close()
         for client in self._clients():
             client.leave_if_idle()
@@ -131,7 +131,7 @@ class Control(Connection):
             self.loop.is_stopped = True
 
     def on_drained(self) -> None:
-        """The daemon has heard everything."""
+        """Do nothing: no sender is paused on the control socket."""
 
     def on_end(self) -> None:
-        os._exit(0)  # nobody is left to hear of anything, and clients are better off elsewhere
+        os._exit(0)  # the daemon is gone, so clients should use another node

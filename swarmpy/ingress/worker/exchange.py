@@ -1,4 +1,4 @@
-"""One request on its way to a task and the answer on its way back, whatever protocol asked."""
+"""Proxies one request and its response, independently of the downstream protocol."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from swarmpy.ingress.worker.state import Router
 
 TRIES_MAX: Final = 3
 NEWS_MAX: Final = 100
-"""Heads of 1xx before an answer."""
+"""Maximum number of 1xx responses before the final response."""
 REPEAT_MAX_BYTES: Final = 128 << 10
-"""Of a longer request not all is kept, so it cannot be sent again."""
+"""Larger requests are not buffered, so they cannot be retried."""
 TRY_LATER: Final = b"Retry-After: 1\r\n"
 
 
 class Exchange(Asker):
-    """Finds the route, applies its filters, chooses a task, and another when that must be."""
+    """Matches a route, applies its filters, picks an upstream and retries if necessary."""
 
     __slots__ = (
         "_avoid", "_backend", "_filtered", "_front", "_is_over", "_news", "_pool", "_sent",
@@ -45,20 +45,20 @@ class Exchange(Asker):
         self.begun_at: float = router.loop.now
         self.route: Route | None = None
         self.status: int = 0
-        """Of the answer, once it has begun."""
+        """The response status, once the response has started."""
         self.bytes_in: int = 0
         self.bytes_out: int = 0
         self.is_asked: bool = True
-        """All of the request has come."""
+        """Whether the whole request has been received."""
         self._pool: Pool | None = None
         self._upstream: Upstream | None = None
         self._backend: Backend | Call | None = None
         self._avoid: Upstream | None = None
         self._sent: bytes | None = None
-        """The request so far, while it could be sent again."""
+        """The request so far, kept for as long as it can be retried."""
         self._sent_at: float = 0.0
         self._filtered: int = 0
-        """How many filters have let it pass."""
+        """Number of filters that the request has passed."""
         self._is_over: bool = False
         self._tries: int = 0
         self._news: int = 0
@@ -66,7 +66,7 @@ class Exchange(Asker):
     # --- the request
 
     def start(self, body: bytes) -> bool:
-        """Send it on its way, with what came of its body; say whether more may come at once."""
+        """Route the request, with the body received so far. Return False to pause the client."""
         request, site = self.request, self.router.site
         headers, is_tls = request.headers, request.forwarded.is_tls
         matcher = site.matchers[is_tls]
@@ -82,7 +82,7 @@ class Exchange(Asker):
         return self._filter(route) if route.filters else self._choose(route)
 
     def _filter(self, route: Route) -> bool:
-        """Apply the filters that are left."""
+        """Apply the remaining filters."""
         while self._filtered < len(route.filters):
             reply = route.filters[self._filtered].apply(self.request, self.router.loop.now)
             if isinstance(reply, Later):
@@ -95,7 +95,7 @@ class Exchange(Asker):
         return self._choose(route)
 
     def _choose(self, route: Route) -> bool:
-        """Choose a pool, and make what its tasks get."""
+        """Choose a pool and build the upstream request."""
         self._pool = pool = route.pool(self.request)
         if pool is None:
             return self._reply(Reply(503, TRY_LATER))
@@ -116,20 +116,20 @@ class Exchange(Asker):
         self._sent_at = loop.now
         try:
             self._backend = backend = pool.connection(loop, upstream, self, self.request)
-        except OSError:  # no descriptor, no route
+        except OSError:  # out of descriptors, or no route to the host
             self.unanswered(REFUSED)
             return False
         return backend.ask(self, sent, pool.timeout_s)
 
     def more(self, data: bytes) -> bool:
-        """Send more of the body; say whether yet more may come at once."""
+        """Send more of the request body. Return False to pause the client."""
         self.bytes_in += len(data)
         pool = self._pool
         if pool is not None and 0 < pool.max_body_bytes < self.bytes_in and not self.status:
             self.give_up()
             return self._reply(Reply(413))
         if self._sent is not None:
-            # While it waits, no more comes than its client was allowed to send ahead.
+            # While the request is queued, flow control bounds how much the client can send.
             is_kept = self.is_waiting or len(self._sent) + len(data) <= REPEAT_MAX_BYTES
             self._sent = self._sent + data if is_kept else None
         return self._backend is not None and self._backend.more(data)
@@ -148,16 +148,16 @@ class Exchange(Asker):
 
     @property
     def is_waiting(self) -> bool:
-        """No task has room for it."""
+        """Whether the request is still waiting for an upstream."""
         return self._backend is None
 
     def wait_no_more(self) -> None:
-        """Answer that no task had room in time."""
+        """Respond with 503 because no upstream had capacity in time."""
         self.give_up()
         self._reply(Reply(503, TRY_LATER))
 
     def give_up(self) -> None:
-        """The client is gone, or its request is none."""
+        """Abort the exchange, for example after a client disconnect or a malformed request."""
         self._is_over = True
         if self._backend is not None:
             self._backend.abandon()
@@ -165,13 +165,13 @@ class Exchange(Asker):
         elif self._pool is not None:
             self._pool.forget(self)
 
-    # --- the answer
+    # --- the response
 
     def has_room(self) -> None:
         self._front.has_room()
 
     def take_more(self) -> None:
-        """The client has taken all of the answer so far."""
+        """Resume reading the response: the client has consumed everything so far."""
         if self._backend is not None:
             self._backend.read(more=True)
 
@@ -189,11 +189,11 @@ class Exchange(Asker):
         if answer.status < 200:
             self._news += 1
             if self._news > NEWS_MAX:
-                raise Malformed("the answer is announced again and again", 502)
+                raise Malformed("too many informational responses", 502)
             if answer.status != 101:
                 return self._front.show(answer, answer.lines, came)
             if not request.headers.hop.upgrade:
-                raise Malformed("the answer is a tunnel that nobody asked for", 502)
+                raise Malformed("101 response to a request without Upgrade", 502)
         assert pool is not None
         assert upstream is not None
         self.status = answer.status
@@ -237,11 +237,11 @@ class Exchange(Asker):
         assert upstream is not None
         now = self.router.loop.now
         if why == LATE and not self.is_asked and backend is not None and not backend.has_unsent:
-            self._leave_upstream()  # the task has all that came
+            self._leave_upstream()  # the client stalled, not the upstream
             self._reply(Reply(408))
             return
         if backend is not None and backend.is_used and why in {REFUSED, DROPPED}:
-            upstream.hang_up()  # it was closed while idle, and so will the others be
+            upstream.hang_up()  # a stale pooled connection; the others are likely stale too
         else:
             self._avoid = upstream
             pool.unanswered(upstream, now, now - self._sent_at, why)
@@ -271,7 +271,7 @@ class Exchange(Asker):
         return False
 
     def _note(self) -> None:
-        """Count what was answered, and tell of it if it is worth it."""
+        """Update the counters and, if the request is selected, the access log."""
         route, router, pool = self.route, self.router, self._pool
         served = router.site.itself if pool is None else pool.counts()
         took_s = router.loop.now - self.begun_at

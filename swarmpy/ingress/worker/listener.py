@@ -1,4 +1,4 @@
-"""Takes in clients, and finds out which protocol they speak."""
+"""Accepts connections and negotiates their protocol: PROXY header, TLS, then HTTP."""
 
 from __future__ import annotations
 
@@ -20,26 +20,26 @@ from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import CHALLENGE, HTTP2, Certificates, TlsSession
 
 ACCEPTED_AT_ONCE: Final = 64
-"""So that many new clients do not keep the others waiting."""
+"""Limits accepts per event, so that a burst of new clients does not starve the others."""
 HANDSHAKE_S: Final = 10.0
 
 
 class Door:
-    """What one port means for who comes: the protocols it speaks, one within the other."""
+    """The protocol layers of one port."""
 
     __slots__ = ("_certificates", "_proxies", "port", "router")
 
     def __init__(
         self, router: Router, port: int, certificates: Certificates | None, proxies: Sequence[str]
     ) -> None:
-        """`certificates` are for TLS; clients within `proxies` say by PROXY protocol who asks."""
+        """`certificates` enables TLS. Peers in `proxies` must send a PROXY protocol header."""
         self.router = router
         self.port = port
         self._certificates = certificates
         self._proxies = Ranges(proxies) if proxies else None
 
     def welcome(self, sock: SocketType, client: str, client_port: int) -> None:
-        """Take in a new connection."""
+        """Register a newly accepted connection."""
         if self._proxies is not None and self._proxies.hold(client):
             handler: Connection = Preamble(self, sock, client, client_port)
         else:
@@ -47,7 +47,7 @@ class Door:
         self.router.loop.add(handler, IN)
 
     def next(self, sock: SocketType, client: str, client_port: int) -> Connection:
-        """Return who speaks with a client once it is known who that is."""
+        """Return the next handler, once the client's address is known."""
         is_tls = self._certificates is not None
         forwarded = Forwarded(client, client_port, self.port, is_tls=is_tls)
         if self._certificates is not None:
@@ -56,7 +56,7 @@ class Door:
 
 
 class Listener(Handler):
-    """One listening socket, which its daemon holds too: what waits in it outlives a worker."""
+    """A listening socket. The daemon also holds it, so its backlog outlives the worker."""
 
     __slots__ = ("_door", "_family", "_socket")
 
@@ -72,17 +72,17 @@ class Listener(Handler):
                 fd, address = self._socket._accept()  # type: ignore[attr-defined]  # noqa: SLF001
             except (BlockingIOError, ConnectionAbortedError):
                 return
-            except OSError:  # no descriptor is left: who waits would wake the loop without end
+            except OSError:  # out of descriptors: pause, or the backlog would spin the loop
                 self._door.router.loop.change(self, 0)
                 self.deadline = 0.0
                 return
-            # `accept`, and the class that it returns, are Python: dear for a short connection.
+            # `accept` and `socket.socket` are Python wrappers, costly for short connections.
             sock = SocketType(self._family, socket.SOCK_STREAM, 0, fd)
             sock.setblocking(False)
             self._door.welcome(sock, address[0].removeprefix("::ffff:"), address[1])
 
     def on_bug(self, error: Exception) -> None:
-        """Go on with the next one who comes."""
+        """Keep accepting connections."""
 
     def on_deadline(self) -> None:
         self.deadline = NEVER
@@ -94,7 +94,7 @@ class Listener(Handler):
 
 
 class Preamble(Connection):
-    """A proxy that has yet to say whom it speaks for."""
+    """A connection that is waiting for its PROXY protocol header."""
 
     __slots__ = ("_begun", "_client", "_client_port", "_door")
 
@@ -133,11 +133,11 @@ class Preamble(Connection):
         self.close()
 
     def on_drained(self) -> None:
-        """Nothing is said before it is known who asks."""
+        """Do nothing: no data is sent before the header arrives."""
 
 
 class Handshake(Connection):
-    """A client that has yet to agree on TLS."""
+    """A connection during its TLS handshake."""
 
     __slots__ = ("_certificates", "_forwarded", "_router", "_session")
 
@@ -163,7 +163,7 @@ class Handshake(Connection):
             is_agreed = session.is_agreed(data)
             early = session.opened(b"") if is_agreed else b""
         except ssl.SSLError:
-            self.write(session.said())  # the client is told why
+            self.write(session.said())  # send the TLS alert
             self.close()
             return
         if session.has_more_to_say:
@@ -171,13 +171,13 @@ class Handshake(Connection):
         if not is_agreed:
             return
         if session.protocol == CHALLENGE:
-            self.write(session.farewell())  # to agree was all
+            self.write(session.farewell())  # the challenge only needs the handshake
             self.close()
             return
         speaks = Http2Client if session.protocol == HTTP2 else Client
         client = speaks(self._router, self._socket, self._forwarded, session)
         client.take_over(self)
-        if early:  # it came with the end of the handshake
+        if early:  # application data that arrived with the end of the handshake
             client.on_data(early)
 
     def on_end(self) -> None:
@@ -187,4 +187,4 @@ class Handshake(Connection):
         self.close()
 
     def on_drained(self) -> None:
-        """Everything that TLS had to say is sent."""
+        """Do nothing: no sender is paused during the handshake."""

@@ -1,4 +1,4 @@
-"""Waits for sockets and wakes whom they belong to: no task, no future, no callback in between."""
+"""The worker's epoll loop. It calls handlers directly, without tasks, futures or callbacks."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from typing import Final
 IN: Final = 1
 OUT: Final = 4
 ENDED: Final = 8 | 16
-"""EPOLLERR and EPOLLHUP: told whether asked for or not."""
+"""EPOLLERR and EPOLLHUP, which epoll always reports."""
 
 EVENTS_AT_ONCE: Final = 256
 LOOK_EVERY_S: Final = 0.5
-"""How exact deadlines are. All are looked at together, so setting one costs nothing."""
+"""The resolution of deadlines. They are checked in one sweep, so setting one costs nothing."""
 NEVER: Final = float("inf")
 
 
 class Handler:
-    """Whom a descriptor belongs to."""
+    """The owner of a file descriptor."""
 
     __slots__ = ("deadline", "fd")
 
@@ -28,23 +28,23 @@ class Handler:
         self.deadline: float = NEVER
 
     def on_event(self, events: int) -> None:
-        """Do what can be done without waiting."""
+        """Handle epoll events without blocking."""
         raise NotImplementedError
 
     def on_turn(self) -> None:
-        """Go on: all events of this turn are worked on, and it was in `Loop.turn_ended`."""
+        """Called after all events of an iteration, if the handler is in `Loop.deferred`."""
         raise NotImplementedError
 
     def send(self) -> bool:
-        """Send what it has written: it was in `Loop.senders`."""
+        """Send queued data. Called if the handler is in `Loop.senders`."""
         raise NotImplementedError
 
     def on_deadline(self) -> None:
-        """Act on what took too long; called again and again until `deadline` is another."""
+        """Handle a timeout. Called at every sweep until `deadline` is moved."""
         raise NotImplementedError
 
     def on_bug(self, error: Exception) -> None:
-        """Give up after raising `error`, so that all others can go on; raise if they cannot."""
+        """Clean up after an unexpected exception. Raise if the worker cannot continue."""
         raise error
 
     def close(self) -> None:
@@ -52,7 +52,7 @@ class Handler:
 
 
 class Loop:
-    """All descriptors of one worker."""
+    """Dispatches events for all descriptors of one worker."""
 
     __slots__ = (
         "_epoll", "_handlers", "_last_look", "_tell_bug", "is_stopped", "now", "senders",
@@ -65,34 +65,34 @@ class Loop:
         self._handlers: dict[int, Handler] = {}
         self._last_look: float = 0.0
         self.now: float = time.monotonic()
-        """When the events came that are being worked on."""
+        """The time at which the current events were received."""
         self.turn_ended: list[Handler] = []
-        """Who wants `on_turn` next."""
+        """Handlers whose `on_deferred` is due."""
         self.senders: list[Handler] = []
-        """Who has written in this turn. All send together: whoever they wake is woken once."""
+        """Handlers that wrote in this iteration. Sending in one batch wakes each peer only once."""
         self.is_stopped: bool = False
 
     def handlers(self) -> list[Handler]:
-        """Return everybody who has a descriptor now."""
+        """Return all registered handlers."""
         return list(self._handlers.values())
 
     def add(self, handler: Handler, events: int) -> None:
-        """Wake a handler for events of its descriptor."""
+        """Register a handler for events on its descriptor."""
         self._handlers[handler.fd] = handler
         self._epoll.register(handler.fd, events)
 
     def replace(self, handler: Handler) -> None:
-        """Give a descriptor that is known to another handler."""
+        """Assign a registered descriptor to another handler."""
         self._handlers[handler.fd] = handler
 
     def change(self, handler: Handler, events: int) -> None:
         self._epoll.modify(handler.fd, events)
 
     def remove(self, handler: Handler, *, is_shared: bool = False) -> None:
-        """Forget a descriptor that is about to be closed; the kernel does, unless it `is_shared`.
+        """Remove a descriptor before it is closed. Closing unregisters it, unless it is shared.
 
-        Its number may be given out again within this turn; an event that was meant for the old
-        one then finds a new handler, which reads nothing and waits on.
+        Its number may be reused within this iteration. A stale event then reaches the new handler,
+        which reads nothing and keeps waiting.
         """
         del self._handlers[handler.fd]
         if is_shared:
@@ -104,7 +104,7 @@ class Loop:
             self.turn(0 if self.turn_ended else LOOK_EVERY_S, time.monotonic)
 
     def turn(self, wait_s: float, clock: Callable[[], float]) -> None:
-        """Wait for events, so long at most, and work on them."""
+        """Run one iteration: wait up to `wait_s` for events and handle them."""
         handlers = self._handlers
         events = self._epoll.poll(wait_s, EVENTS_AT_ONCE)
         self.now = clock()
@@ -113,7 +113,7 @@ class Loop:
             if handler is not None:
                 try:
                     handler.on_event(what)
-                except Exception as error:  # noqa: BLE001 - one client must not cost all of them
+                except Exception as error:  # noqa: BLE001 - isolate the failing connection
                     self._contain(handler, error)
         if self.now - self._last_look >= LOOK_EVERY_S:
             self._look_at_deadlines()
@@ -132,7 +132,7 @@ class Loop:
         self.senders.clear()
 
     def close(self) -> None:
-        """Close all descriptors, whatever goes on there."""
+        """Close all descriptors, including those in use."""
         for handler in self.handlers():
             handler.close()
         self._epoll.close()
@@ -147,5 +147,5 @@ class Loop:
             if self._handlers.get(handler.fd) is handler:
                 try:
                     handler.on_deadline()
-                except Exception as error:  # noqa: BLE001 - as in `turn`
+                except Exception as error:  # noqa: BLE001 - isolate the failing connection
                     self._contain(handler, error)

@@ -1,4 +1,4 @@
-"""A copy of a request for another service: nobody waits for it, and nobody sees its answer."""
+"""Request mirroring: sends a copy of a request to another service and discards the response."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from swarmpy.ingress.worker.protocols import REFUSED, Asker
 
 
 def mirror(loop: Loop, pool: Pool, request: Request, sent: bytes) -> None:
-    """Send a whole request to a task of the pool, once, if one has room for it now."""
+    """Send a complete request to an upstream of the pool if one has capacity. Never retries."""
     upstream = pool.choice.next(loop.now, request.forwarded.client, None)
     if upstream is not None:
         Copy(loop, pool, upstream).send(request, sent)
 
 
 class Copy(Asker):
-    """Counts how the task did, as for any request: that is what mirrors are for."""
+    """Discards the response but records the usual statistics, which is the point of mirroring."""
 
     __slots__ = ("_backend", "_loop", "_pool", "_sent_at", "_status", "_upstream")
 
@@ -48,19 +48,19 @@ class Copy(Asker):
             now, self._status = self._loop.now, answer.status
             self._pool.answered(self._upstream, now, now - self._sent_at, answer.status)
         elif answer.status == 101:
-            raise Malformed("a copy has no use for a tunnel", 502)
+            raise Malformed("a mirrored request cannot be upgraded", 502)
         return True
 
     def relay(self, data: bytes) -> bool:
         if self._loop.now - self._sent_at > self._pool.timeout_s:
-            raise Malformed("the answer to a copy does not end", 502)
+            raise Malformed("response to a mirrored request timed out", 502)
         return True
 
     def sink(self, size: int) -> None:
-        """It goes nowhere."""
+        """Return None: the body is discarded."""
 
     def has_room(self) -> None:
-        """All of it was sent at once."""
+        """Do nothing: the whole request was sent at once."""
 
     def end(self) -> None:
         assert self._backend is not None

@@ -1,4 +1,4 @@
-"""What the router answers by itself: a plain page that names the request."""
+"""Renders local replies: the plain-text responses that the router generates itself."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from swarmpy.core.routes.filter import Reply
 
 
 def text_of(reply: Reply, request_id: bytes) -> bytes:
-    """Return the page. By the id, whoever asked can be found in the access log."""
+    """Return the body. It includes the request id, for lookup in the access log."""
     return reply.text or b"%d %b\nrequest %b\n" % (reply.status, _phrase(reply.status), request_id)
 
 
 def page(reply: Reply, request_id: bytes, *, has_body: bool, keeps: bool) -> bytes:
-    """Return the whole answer as HTTP/1.1 has it."""
+    """Return the complete HTTP/1.1 response."""
     text = text_of(reply, request_id)
     head = (
         b"HTTP/1.1 %d %b\r\n%bContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n"

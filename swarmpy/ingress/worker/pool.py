@@ -1,4 +1,4 @@
-"""The tasks behind one port of one service: whom to ask, how often again, who waits."""
+"""The upstreams behind one service port, with sticky sessions, a retry budget and a queue."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
 IN_FLIGHT_MAX: Final = 1024
 TIMEOUT_S: Final = 60.0
 WAITING_MAX: Final = 256
-"""Requests that no task has room for; more are sent away at once."""
+"""Maximum requests queued for upstream capacity. Further requests are rejected at once."""
 ROOM_S: Final = 5.0
-"""How long they wait."""
+"""How long a request may stay in the queue."""
 FRESH_S: Final = 1.0
-"""A connection that was idle for longer may just be closing: not for what must be sent once."""
+"""A connection idle for longer may be closing, so it only carries idempotent requests."""
 GATEWAY_ERRORS: Final = range(502, 505)
 _NOBODY: Final[Mapping[bytes, Upstream]] = {}
 
 
 class Pool:
-    """One pool. It stays when its tasks change, and so do its budget and who waits."""
+    """One pool. Its retry budget and queue persist when its upstreams change."""
 
     __slots__ = (
         "_cookie",
@@ -51,11 +51,11 @@ class Pool:
     )
 
     def __init__(self, name: str, seed: int) -> None:
-        """`name` is what people call the service and its port."""
+        """`name` is the display name, "service:port"."""
         self.name = name
         self._seed = seed
         self.served: Served | None = None
-        """None before the first answer: of many pools, most hardly ever get a request."""
+        """Allocated at the first response, because most pools of a large table are idle."""
         self.retries: int = 0
         self._waiting: list[Asker] = []
         self._rooms: int = 0
@@ -63,25 +63,25 @@ class Pool:
         self.follow(BackendPolicy(), [])
 
     def follow(self, policy: BackendPolicy, upstreams: Sequence[Upstream]) -> None:
-        """Use these from now on."""
+        """Replace the policy and the upstreams."""
         self.upstreams = upstreams
         self.choice = Choice(
             upstreams, policy.balancing, policy.max_in_flight or IN_FLIGHT_MAX, self._seed
         )
         self._cookie: bytes = policy.sticky_cookie.encode()
         self._pinned = {_cookie_of(one.id): one for one in upstreams} if self._cookie else _NOBODY
-        """Value of the cookie -> whom it remembers."""
+        """Upstreams by sticky cookie value."""
         self.timeout_s: float = policy.timeout_s or TIMEOUT_S
         self._speaks_http2: bool = policy.version == HTTP_VERSION_2
         self._tells_client: bool = policy.send_proxy_protocol
-        """By PROXY protocol, so that each request needs a connection of its own."""
+        """With the PROXY protocol, each request needs its own connection."""
         self.max_body_bytes: int = policy.max_body_bytes
         self._has_room()
 
-    # --- whom to ask
+    # --- picking an upstream
 
     def remembered(self, request: Request) -> Upstream | None:
-        """Return whom the client's cookie names, if that is one of these."""
+        """Return the upstream that the client's sticky cookie names, if it is in this pool."""
         if self._pinned:
             for part in request.headers.cookie.split(b";"):
                 name, _, value = part.strip().partition(b"=")
@@ -90,7 +90,7 @@ class Pool:
         return None
 
     def next(self, request: Request, now: float, avoid: Upstream | None) -> Upstream | None:
-        """Return whom to ask, `avoid` only if nobody else is left; None: all have their fill."""
+        """Pick an upstream, using `avoid` only as a last resort. None if all are at capacity."""
         if not self._cookie:
             return self.choice.next(now, request.forwarded.client, avoid)
         known = self.remembered(request)
@@ -109,7 +109,7 @@ class Pool:
     def connection(
         self, loop: Loop, upstream: Upstream, asker: Asker, request: Request
     ) -> Backend | Call:
-        """Return a way to ask an upstream, new or idle. Raises OSError: there can be none."""
+        """Return an idle or new connection, or a stream. Raises OSError if it cannot connect."""
         if self._speaks_http2:
             return call_to(loop, upstream, asker)
         if self._tells_client:
@@ -121,13 +121,13 @@ class Pool:
         return Backend(loop, upstream)
 
     def left_alone(self, now: float) -> int:
-        """Return how many tasks get no requests now."""
+        """Return the number of ejected or unhealthy upstreams."""
         return sum(bool(one.why_left_alone(now)) for one in self.upstreams)
 
-    # --- how it went
+    # --- recording results
 
     def counts(self) -> Served:
-        """Return where its requests are counted."""
+        """Return the pool's request statistics."""
         if self.served is None:
             self.served = Served()
         return self.served
@@ -138,7 +138,7 @@ class Pool:
             self.choice.failed(upstream, now)
 
     def unanswered(self, upstream: Upstream, now: float, took_s: float, why: int) -> None:
-        """`why` is what `Asker.unanswered` was told."""
+        """Record a failure. `reason` is as for `ResponseHandler.on_no_response`."""
         if why == REFUSED:
             is_failing = upstream.refused(now)
         else:
@@ -147,34 +147,34 @@ class Pool:
             self.choice.failed(upstream, now)
 
     def may_retry(self, now: float) -> bool:
-        """Say whether one more request may be sent again, and count it."""
+        """Return whether the budget allows a retry, and count it if so."""
         if not self.budget.take(now):
             return False
         self.retries += 1
         return True
 
     def left(self, upstream: Upstream) -> None:
-        """A request has ended there: whoever waits longest may look again."""
+        """Record the end of a request and resume the oldest queued request."""
         upstream.in_flight -= 1
         if self._waiting:
             self._has_room()
 
-    # --- who waits
+    # --- the queue
 
     def wait(self, asker: Asker) -> bool:
-        """Let a request wait until a task has room; False: too many do, or there is no task."""
+        """Queue a request. Return False if the queue is full or the pool has no upstreams."""
         if len(self._waiting) >= WAITING_MAX or not self.upstreams:
             return False
         self._waiting.append(asker)
         return True
 
     def forget(self, asker: Asker) -> None:
-        """Let it wait no more."""
+        """Remove a request from the queue."""
         if asker in self._waiting:
             self._waiting.remove(asker)
 
     def _has_room(self) -> None:
-        """Let one more go on. Who fails at once makes room again: by a loop, not by recursion."""
+        """Resume one queued request. A loop avoids recursion when requests fail immediately."""
         self._rooms += 1
         if self._rooms == 1:
             while self._rooms and self._waiting:
@@ -184,5 +184,5 @@ class Pool:
 
 
 def _cookie_of(upstream_id: str) -> bytes:
-    """Return a name for an upstream that tells clients nothing."""
+    """Return an opaque cookie value for an upstream."""
     return blake2b(upstream_id.encode(), digest_size=8).hexdigest().encode()

@@ -1,7 +1,4 @@
-"""Who waits for an answer, and what a connection to a task tells it.
-
-What an exchange asks of the protocol that its client speaks.
-"""
+"""The interfaces between an exchange and its downstream and upstream connections."""
 
 from __future__ import annotations
 
@@ -12,39 +9,39 @@ from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.worker.connection import Connection
 
 IDLE_S: Final = 75.0
-"""Between two requests of a connection."""
+"""Timeout between two requests on a downstream connection."""
 STALL_S: Final = 60.0
-"""Without any progress of a body, or of an answer that the client does not take."""
+"""Timeout for a client that stops sending its body or stops reading the response."""
 
 
 class Front(Protocol):
-    """The client's side of an exchange."""
+    """The client side of an exchange."""
 
     def show(self, answer: AnswerHead, lines: bytes, came: bytes) -> bool:
-        """Send an answer's head with these lines, and what came behind it.
+        """Send a response with `lines` as its head. Return False to pause the upstream.
 
-        `came` has the head as well: if nothing is to be changed, it can go on as it is. Say
-        whether more may come at once.
+        `received` holds the original head and the start of the body, so that an unmodified response
+        can be forwarded as is.
         """
 
     def relay(self, data: bytes) -> bool:
-        """Send more of the body; say whether yet more may come at once."""
+        """Send more of the response body. Return False to pause the upstream."""
 
     def sink(self) -> Connection | None:
-        """Return the client's connection if the body can go there as it is."""
+        """Return the client's connection if the body can be spliced to it unchanged."""
 
     def show_reply(self, reply: Reply, request_id: bytes, *, has_body: bool) -> None:
-        """Send what the router itself answers; the exchange is over."""
+        """Send a local reply and finish the exchange."""
 
     def over(self, *, is_whole: bool) -> None:
-        """Nothing more comes; `is_whole` says whether nothing is missing."""
+        """Finish the exchange. `is_complete` is False if the response was truncated."""
 
     def has_room(self) -> None:
-        """More of the request may come."""
+        """Resume reading the request."""
 
 
 class Asker:
-    """Who waits for an answer."""
+    """Receives the events of an upstream request."""
 
     __slots__ = ("has_answer_body",)
 
@@ -52,42 +49,42 @@ class Asker:
     """False for HEAD."""
 
     def begin(self, answer: AnswerHead, came: bytes) -> bool:
-        """Take a head, and all that came, itself first; say whether more may come at once."""
+        """Handle a response head. `received` starts with the head. Return False to pause."""
         raise NotImplementedError
 
     def relay(self, data: bytes) -> bool:
-        """Take more of the body, as it is on the wire; say the same."""
+        """Handle more of the body, in wire format. Return False to pause."""
         raise NotImplementedError
 
     def sink(self, size: int) -> Connection | None:
-        """Return where as many bytes of the body can go by themselves; None: call `relay`."""
+        """Return a connection to splice `size` body bytes to, or None to use `relay`."""
         raise NotImplementedError
 
     def end(self) -> None:
-        """The answer is complete."""
+        """Called when the response is complete."""
         raise NotImplementedError
 
     def unanswered(self, why: int) -> None:
-        """No byte of an answer will come: one of REFUSED, DROPPED, LATE, WRONG."""
+        """Called if no response will arrive. `reason` is one of the constants below."""
         raise NotImplementedError
 
     def broken(self) -> None:
-        """The answer ends before its end."""
+        """Called when the response is truncated."""
         raise NotImplementedError
 
     def has_room(self) -> None:
-        """More of the request can be sent."""
+        """Called when the upstream can accept more of the request."""
         raise NotImplementedError
 
     def go_on(self) -> None:
-        """A task may have room for the request now: it waited for one."""
+        """Continue a request that was waiting for upstream capacity or for a filter."""
         raise NotImplementedError
 
 
 REFUSED: Final = 0
-"""Nothing of the request could be sent."""
+"""No part of the request could be sent."""
 DROPPED: Final = 1
 """The connection was closed."""
 LATE: Final = 2
 WRONG: Final = 3
-"""What came is no HTTP."""
+"""The response is not valid HTTP."""

@@ -1,4 +1,4 @@
-"""Tells what one worker has counted, and how it finds the upstreams."""
+"""Builds a worker's report of its counters and upstream statistics."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, Upstre
 
 
 def report(router: Router) -> IngressReport:
-    """Return it as the daemon puts it together with those of the other workers."""
+    """Return this worker's report. The daemon merges the reports of all workers."""
     site, now = router.site, router.loop.now
     return IngressReport(
         table_version=site.version,
@@ -47,7 +47,7 @@ def report(router: Router) -> IngressReport:
 
 
 def owes_answers(loop: Loop) -> bool:
-    """Say whether a request waits for a task that gets no new ones."""
+    """Return whether any request is waiting for a response from a removed upstream."""
     return any(
         isinstance(one, Backend | Http2Backend) and one.upstream.is_gone and one.is_awaited
         for one in loop.handlers()
@@ -55,7 +55,7 @@ def owes_answers(loop: Loop) -> bool:
 
 
 def _services(pools: Iterable[Pool], now: float) -> Iterator[ServedReport]:
-    """Yield those of which there is something to say."""
+    """Yield a report for each pool that has served requests or has ejected upstreams."""
     for pool in pools:
         ejected = pool.left_alone(now)
         if pool.served is not None or ejected:

@@ -1,4 +1,4 @@
-"""One route as a worker keeps it: what is done to its requests, and who gets them."""
+"""A worker's compiled form of a route: its filters and weighted pools."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from swarmpy.pb.http_pb2 import HeaderChange, HttpRoute, Redirect
 
 
 class Tally:
-    """What was counted for one route since the worker began."""
+    """Counters of one route since the worker started."""
 
     __slots__ = ("answers", "bytes_in", "bytes_out")
 
     def __init__(self) -> None:
         self.answers: list[int] = [0] * 10
-        """By the first digit of the status."""
+        """Response counts, indexed by the first digit of the status."""
         self.bytes_in: int = 0
         self.bytes_out: int = 0
 
@@ -30,7 +30,7 @@ class Tally:
 
 
 class Share:
-    """What one pool gets of the requests of a route."""
+    """A pool and its weight within a route."""
 
     __slots__ = ("credit", "pool", "weight")
 
@@ -41,12 +41,12 @@ class Share:
 
 
 class Route:
-    """Filters, and pools with a weight each."""
+    """A route's match rules, filters, pools and mirrors."""
 
     __slots__ = ("_shares", "filters", "id", "mirrors", "name", "rules")
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
-        """Raises InvalidInput: it cannot be read."""
+        """Raises InvalidInput if the route is invalid."""
         self.id = spec.id
         self.name = spec.name
         self.rules = rules_of(spec)
@@ -67,7 +67,7 @@ class Route:
         self.mirrors = tuple([Share(pools[one.pool_id], one.weight) for one in spec.mirrors])
 
     def mirrors_due(self) -> list[Pool]:
-        """Return who gets a copy of one more request: each of as many in a hundred as it weighs."""
+        """Return the pools that mirror the next request. A mirror's weight is a percentage."""
         due = []
         for mirror in self.mirrors:
             copies, mirror.credit = divmod(mirror.credit + mirror.weight, 100)
@@ -75,12 +75,12 @@ class Route:
         return due
 
     def pool(self, request: Request) -> Pool | None:
-        """Return the one that the client knows, or whose turn it is by weight.
+        """Return the pool of the client's sticky cookie, or the next one by weight.
 
-        Those without tasks are left out while others have some.
+        Pools without upstreams are skipped while others have some.
 
-        Each gains its weight every time, and who is chosen pays for all: so after any number of
-        requests nobody is off its share by more than one.
+        This is smooth weighted round robin: each pool gains its weight and the chosen one loses the
+        total, so no pool is ever more than one request away from its share.
         """
         if len(self._shares) == 1:
             return self._shares[0].pool

@@ -1,4 +1,4 @@
-"""Moves a long body from one socket to another within the kernel: it never becomes bytes here."""
+"""Moves a large body between sockets with splice(2), without copying it into Python."""
 
 from __future__ import annotations
 
@@ -10,35 +10,35 @@ from typing import Final
 from swarmpy.ingress.worker.connection import Connection
 
 WORTH_BYTES: Final = 256 << 10
-"""For less, a pipe costs more than it saves."""
+"""Below this size, a pipe costs more than it saves."""
 PIPE_BYTES: Final = 1 << 20
 _NOW: Final = 1 | 2
 """SPLICE_F_MOVE and SPLICE_F_NONBLOCK."""
 _MORE: Final = 4
-"""SPLICE_F_MORE: what follows may go in the same packet."""
+"""SPLICE_F_MORE: the next data may share the packet."""
 
 
 class Splice:
-    """A number of bytes on their way through a pipe."""
+    """Transfers a fixed number of bytes through a pipe."""
 
     __slots__ = ("_in_pipe", "_left", "_reader", "_sink", "_source", "_writer")
 
     def __init__(self, source: Connection, sink: Connection, size: int) -> None:
-        """Raises OSError: there can be no pipe."""
+        """Raises OSError if no pipe can be created."""
         self._reader, self._writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-        with contextlib.suppress(PermissionError):  # others than root have few large ones
+        with contextlib.suppress(PermissionError):  # only root can have many large pipes
             fcntl.fcntl(self._writer, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         self._source = source
         self._sink = sink
         self._left = size
-        """What is still to come from the source."""
+        """Bytes still to be read from the source."""
         self._in_pipe: int = 0
 
     def is_done(self) -> bool:
-        """Move what can be moved; say whether that was all. Raises OSError: an end is gone.
+        """Move as much as possible. Return whether the transfer is complete.
 
-        The source is paused while the sink takes nothing; whoever hears that it takes more lets
-        the source read, and calls again.
+        The source is paused while the sink is full. When the sink drains, the caller resumes the
+        source and calls this again. Raises OSError if either connection is closed.
         """
         self._sink.send()
         if self._sink.has_unsent:

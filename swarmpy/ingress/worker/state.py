@@ -1,7 +1,4 @@
-"""What all connections of one worker share.
-
-All that a worker looks at while it serves: the table, ready for requests.
-"""
+"""State shared by all connections of a worker, including the active route configuration."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ from swarmpy.pb.ingress_local_pb2 import IngressChange
 
 
 class Site:
-    """Follows a table by its changes. A request sees the table before or the one after."""
+    """The compiled routing table. Updates are atomic: a request sees the old table or the new."""
 
     __slots__ = (
         "_pools",
@@ -39,23 +36,23 @@ class Site:
     )
 
     def __init__(self, seed: int) -> None:
-        """`seed` differs from worker to worker, so that they do not all choose the same task."""
+        """`seed` differs per worker, so that workers do not all pick the same upstream."""
         self._seed = seed
         self._pools: dict[str, Pool] = {}
         self._unhealthy: Collection[str] = ()
         self.matchers = [Matcher((), scheme) for scheme in SCHEMES]
-        """For requests that come without TLS, and for those that come with it."""
+        """The matchers for plain HTTP and for HTTPS, in that order."""
         self.routes: list[Route] = []
-        """As they stand in the table."""
+        """In table order."""
         self.itself = Served()
-        """What the router answered without asking anybody."""
+        """Statistics of the local replies for which no pool was chosen."""
         self.tallies: defaultdict[str, Tally] = defaultdict(Tally)
-        """By route, of those that had requests."""
+        """By route id, for routes that have received requests."""
         self.upstreams: dict[str, Upstream] = {}
         self.version: int = 0
 
     def follow(self, change: IngressChange) -> str:
-        """Return which routes cannot be read, and why: whoever is meant by them is sent away."""
+        """Apply a table diff. Return the errors of invalid routes, whose hosts then get 503."""
         before: list[Upstream] = []
         for spec in map(UpstreamPool.FromString, change.pools):
             pool = self._pools.get(spec.id)
@@ -88,7 +85,7 @@ class Site:
         return self._pools.values()
 
     def set_unhealthy(self, ids: Collection[str]) -> None:
-        """Ask these only when nobody else is left."""
+        """Mark upstreams as unhealthy. They are used only if no other is available."""
         self._unhealthy = frozenset(ids)
         for upstream in self.upstreams.values():
             upstream.is_unhealthy = upstream.id in self._unhealthy
@@ -113,12 +110,12 @@ class Site:
 
 
 class Router:
-    """The loop, the table, and the names of requests."""
+    """A worker's event loop, route configuration, access log and request id generator."""
 
     __slots__ = ("_count", "_prefix", "is_draining", "log", "loop", "malformed", "site", "thread")
 
     def __init__(self, loop: Loop, site: Site, log: AccessLog, prefix: bytes) -> None:
-        """`prefix` is no other worker's, now or before."""
+        """`prefix` starts each request id and must be unique among all current and past workers."""
         self.loop = loop
         self.thread = Thread(loop)
         self.site = site
@@ -126,11 +123,11 @@ class Router:
         self._prefix = prefix
         self._count: int = 0
         self.malformed: int = 0
-        """Requests that were none."""
+        """Number of malformed requests."""
         self.is_draining: bool = False
-        """No client gets a second request."""
+        """While draining, connections are closed after their current request."""
 
     def next_id(self) -> bytes:
-        """Return a name that no other request has."""
+        """Return a unique request id."""
         self._count += 1
         return b"%b-%x" % (self._prefix, self._count)

@@ -1,4 +1,4 @@
-"""Does what would keep all clients waiting: to check a password takes up to a second."""
+"""Runs slow work off the event loop. Checking a password can take up to a second."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WAITING_MAX: Final = 64
 
 
 class Thread(Handler):
-    """One thread, started when there is work; who asked goes on in the loop."""
+    """A thread that is started on first use. Requests resume on the event loop."""
 
     __slots__ = ("_done", "_is_started", "_loop", "_wanted")
 
@@ -28,7 +28,9 @@ class Thread(Handler):
         loop.add(self, IN)
 
     def do(self, work: Callable[[], None], asker: Asker) -> bool:
-        """Do it, then let `asker` go on; False: too much waits already."""
+        """Queue `work` and resume the handler when it is done. Return False if the queue
+        is full.
+        """
         if not self._is_started:
             self._is_started = True
             threading.Thread(target=self._run, name="passwords", daemon=True).start()

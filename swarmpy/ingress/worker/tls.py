@@ -1,6 +1,7 @@
-"""TLS as a change of bytes: OpenSSL between two buffers, so that one read or send does it all.
+"""TLS termination over memory BIOs, and certificate selection by SNI.
 
-Which certificate a client is shown: one map, replaced whole, so that nothing restarts.
+With memory BIOs, one recv or send handles many records. The certificate map is replaced as a whole,
+so rotation needs no restart.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.security.tls_context import show
 
 CHALLENGE: Final = "acme-tls/1"
-"""What an ACME server speaks to see whether a name is ours (RFC 8737)."""
+"""The ALPN protocol of the ACME TLS-ALPN-01 challenge (RFC 8737)."""
 _CHALLENGE_OFFER: Final = b"\x0a" + CHALLENGE.encode()
 HTTP2: Final = "h2"
 PROTOCOLS: Final = (HTTP2, "http/1.1")
 
 
 class Certificates:
-    """Contexts by name: exact ones, and `*.parent` by what is after the first dot."""
+    """TLS contexts by host name, either exact or `*.parent`."""
 
     def __init__(self) -> None:
         self._names: dict[str, ssl.SSLContext] = {}
@@ -29,7 +30,7 @@ class Certificates:
         self._first: ssl.SSLContext | None = None
 
     def follow(self, certificates: Iterable[ServerCertificate]) -> dict[str, str]:
-        """Show these from now on; return name -> why for each that cannot be shown."""
+        """Replace the certificates. Return an error for each unusable one, keyed by its hosts."""
         names: dict[str, ssl.SSLContext] = {}
         challenges: dict[str, ssl.SSLContext] = {}
         first: ssl.SSLContext | None = None
@@ -48,7 +49,7 @@ class Certificates:
         return wrong
 
     def context(self, hello: bytes) -> ssl.SSLContext | None:
-        """Return what to begin a handshake with, whose first bytes are given; None: nothing."""
+        """Return the initial context for a ClientHello, or None if there is no certificate."""
         if _CHALLENGE_OFFER in hello and self._challenges:
             return next(iter(self._challenges.values()))
         return self._first
@@ -58,13 +59,13 @@ class Certificates:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.options |= ssl.OP_NO_RENEGOTIATION
         context.set_alpn_protocols(list(protocols))
-        context.num_tickets = 1  # workers do not share them, so few are of use
+        context.num_tickets = 1  # workers do not share ticket keys, so more are of little use
         show(context, certificate.key_pem, certificate.chain_pem)
         context.sni_callback = self._on_name
         return context
 
     def _on_name(self, session: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-        """Show who names a host that host's certificate, of the same kind."""
+        """Switch to the certificate for the SNI name. Challenges use their own certificates."""
         host = (name or "").lower()
         is_challenge = context in self._challenges.values()
         known = self._challenges if is_challenge else self._names
@@ -88,7 +89,10 @@ class TlsSession:
         self._read = self._tls.read
 
     def is_agreed(self, data: bytes) -> bool:
-        """Go on with the handshake; say whether it is done. Raises SSLError; see `said` anyway."""
+        """Advance the handshake. Return whether it is done.
+
+        Raises SSLError. Send `pending_output` in either case.
+        """
         self._incoming.write(data)
         try:
             self._tls.do_handshake()
@@ -98,14 +102,14 @@ class TlsSession:
 
     @property
     def protocol(self) -> str:
-        """What the client chose by ALPN; "" when it did not say."""
+        """The protocol negotiated by ALPN, or ""."""
         return self._tls.selected_alpn_protocol() or ""
 
     def opened(self, data: bytes) -> bytes:
-        """Return what whole records hold, with those from before; b"" when none is whole yet.
+        """Return the plaintext of all complete records, or b"" if there is none yet.
 
-        What TLS has to say to that goes with the next answer. Raises SSLError, also when the client
-        says that it ends.
+        Any TLS output that this causes is sent with the next write. Raises SSLError, also on
+        close_notify.
         """
         incoming = self._incoming
         incoming.write(data)
@@ -119,14 +123,14 @@ class TlsSession:
             return plain
         if not plain:
             raise ssl.SSLZeroReturnError
-        return plain  # the end is told again by the next read
+        return plain  # the next read reports the end again
 
     def sealed(self, data: bytes) -> bytes:
-        """Return what to send for `data`."""
+        """Return the TLS records for `data`."""
         try:
             self._tls.write(data)
         except ssl.SSLError:
-            return b""  # what came has broken it, which `opened` has told
+            return b""  # the session is broken, which `decrypt` has already reported
         return self._outgoing.read()
 
     @property
@@ -134,11 +138,11 @@ class TlsSession:
         return bool(self._outgoing.pending)
 
     def said(self) -> bytes:
-        """Return what TLS itself has to send."""
+        """Return handshake messages and alerts that are waiting to be sent."""
         return self._outgoing.read()
 
     def farewell(self) -> bytes:
-        """Return what tells the client that the end is one, and no cut."""
+        """Return the close_notify alert, which distinguishes a clean close from truncation."""
         with contextlib.suppress(ssl.SSLError):
             self._tls.unwrap()
         return self._outgoing.read()
