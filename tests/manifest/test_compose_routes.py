@@ -329,7 +329,7 @@ def test_what_has_no_effect_here_is_named(load: Load, label: str, said: str) -> 
     [
         (
             "http.routers.r.rule=Query(`a`,`b`)",
-            "labels: traefik.http.routers.r.rule: the rule asks",
+            "labels: traefik.http.routers.r.rule: matcher Query",
         ),
         ("http.routers.r.priority=1", "traefik.http.routers.r.rule: is missing"),
         (

@@ -1,1 +1,1 @@
-"""Traefik's labels, read as routes of our own. What has no meaning here is named, never dropped."""
+"""Translates Traefik labels to routes, with a warning for each label that is not supported."""

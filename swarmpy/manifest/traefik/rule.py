@@ -1,4 +1,4 @@
-"""Traefik's rules, `Host(`a.example`) && PathPrefix(`/api`)`, as matches of which any must hold.
+"""Parses a Traefik rule, such as `Host(`a.example`) && PathPrefix(`/api`)`, into matches.
 
 Source: https://doc.traefik.io/traefik/routing/routers/#rule (versions 2 and 3)
 """
@@ -23,7 +23,7 @@ _TOKEN = re.compile(r"""\s*(&&|\|\||[!(),]|[A-Za-z]+|`[^`]*`|"(?:[^"\\]|\\.)*")"
 ALTERNATIVES_MAX = 64
 _ANY_HOST = re.compile(r"\(?\.[+*]\)?")
 _ANY_LABEL = re.compile(r"\(?\[(?:\^\\?\.|[^\].]+)\][+*]\)?((?:\\?\.[A-Za-z0-9-]+)+)")
-"""One label, of whatever letters, before the rest of a name."""
+"""A pattern for any single DNS label, followed by a fixed domain."""
 _PATHS = {
     "path": PATH_MATCH_EXACT,
     "pathprefix": PATH_MATCH_TEXT,
@@ -32,10 +32,9 @@ _PATHS = {
 
 
 def read_rule(text: str) -> list[HttpMatch]:
-    """Return the matches of a rule.
+    """Return the matches of a rule. A request must satisfy any one of them.
 
-    Raises:
-        InvalidInput: it cannot be read, or asks for what routes cannot tell apart.
+    Raises InvalidInput if the rule is invalid or cannot be expressed as matches.
     """
     return _Parser(list(_tokens(text)), text).whole()
 
@@ -46,13 +45,13 @@ def _tokens(text: str) -> Iterator[str]:
     while at < len(text):
         found = _TOKEN.match(text, at)
         if found is None:
-            raise _unreadable(text, f"{text[at : at + 20]!r} at character {at + 1}")
+            raise _unreadable(text, f"unexpected {text[at : at + 20]!r} at character {at + 1}")
         yield found[1]
         at = found.end()
 
 
 class _Parser:
-    """Reads any = all {"||" all}; all = one {"&&" one}; one = "!" one, "(" any ")" or a matcher."""
+    """Grammar: any = all {"||" all}; all = one {"&&" one}; one = "!" one, "(" any ")", matcher."""
 
     def __init__(self, tokens: list[str], text: str) -> None:
         self._tokens = tokens
@@ -62,7 +61,7 @@ class _Parser:
     def whole(self) -> list[HttpMatch]:
         found = self._any()
         if self._at < len(self._tokens):
-            raise _unreadable(self._text, f"{self._tokens[self._at]!r} after its end")
+            raise _unreadable(self._text, f"unexpected {self._tokens[self._at]!r}")
         return found
 
     def _any(self) -> list[HttpMatch]:
@@ -78,7 +77,7 @@ class _Parser:
             if len(found) > ALTERNATIVES_MAX:
                 raise InvalidInput(
                     f"the rule has more than {ALTERNATIVES_MAX} alternatives",
-                    remedy="make several routers of it",
+                    remedy="split it into several routers",
                 )
         return found
 
@@ -91,7 +90,7 @@ class _Parser:
             return found
         name = self._next()
         if not name.isalpha():
-            raise _unreadable(self._text, f"{name!r} where a matcher begins")
+            raise _unreadable(self._text, f"found {name!r} instead of a matcher")
         self._expect("(")
         texts = [_unquoted(self._next())]
         while self._took(","):
@@ -106,20 +105,20 @@ class _Parser:
 
     def _next(self) -> str:
         if self._at == len(self._tokens):
-            raise _unreadable(self._text, "its end, too early")
+            raise _unreadable(self._text, "unexpected end")
         self._at += 1
         return self._tokens[self._at - 1]
 
     def _expect(self, token: str) -> None:
         found = self._next()
         if found != token:
-            raise _unreadable(self._text, f"{found!r} instead of {token!r}")
+            raise _unreadable(self._text, f"found {found!r} instead of {token!r}")
 
 
 def _unreadable(text: str, found: str) -> InvalidInput:
     return InvalidInput(
-        f"the rule {text!r} has {found}, expected a rule as Traefik writes it",
-        remedy="for example Host(`shop.example`) && PathPrefix(`/cart`)",
+        f"invalid rule {text!r}: {found}",
+        remedy="write a rule such as Host(`shop.example`) && PathPrefix(`/cart`)",
     )
 
 
@@ -130,7 +129,7 @@ def _unquoted(token: str) -> str:
 
 
 def matches_of(name: str, texts: Sequence[str]) -> list[HttpMatch]:
-    """Return what one matcher asks for; any of them must hold. Raises InvalidInput."""
+    """Return the alternative matches for one matcher. Raises InvalidInput."""
     match name.lower():
         case "path" | "pathprefix" | "pathregexp" as kind:
             return [_path(text, _PATHS[kind]) for text in texts]
@@ -150,20 +149,20 @@ def matches_of(name: str, texts: Sequence[str]) -> list[HttpMatch]:
             found = HttpMatch(headers=[header])
         case _:
             raise InvalidInput(
-                f"the rule asks for {name} of {len(texts)}, which routes do not know",
-                remedy="they know Host, HostRegexp, Path, PathPrefix, PathRegexp, Method, Header, "
-                "HeaderRegexp and ClientIP",
+                f"matcher {name} with {len(texts)} argument(s) is not supported",
+                remedy="use Host, HostRegexp, Path, PathPrefix, PathRegexp, Method, Header, "
+                "HeaderRegexp or ClientIP",
             )
     return [found]
 
 
 def _anywhere(pattern: str) -> str:
-    """Traefik's patterns may hold of a part; ours hold of the whole."""
+    """Convert Traefik's unanchored pattern to one that matches the whole value."""
     return f".*({pattern}).*"
 
 
 def _hosts(pattern: str) -> str:
-    """Return the host that a pattern means, "" for any; version 2 writes {name:pattern}."""
+    """Convert a host pattern to a wildcard, or "" for any host. Accepts v2's {name:pattern}."""
     plain = re.sub(r"\{\w+(?::([^{}]*))?\}", lambda found: found[1] or "[^.]+", pattern)
     plain = plain.removeprefix("^").removesuffix("$")
     if _ANY_HOST.fullmatch(plain):
@@ -171,14 +170,14 @@ def _hosts(pattern: str) -> str:
     label = _ANY_LABEL.fullmatch(plain)
     if label is None:
         raise InvalidInput(
-            f"the rule asks for hosts like {pattern!r}, which routes cannot tell",
-            remedy=r"they know ^[^.]+\.shop\.example$, for one more label, and .+ for every host",
+            f"host pattern {pattern!r} is not supported",
+            remedy=r"use ^[^.]+\.shop\.example$ for any subdomain, or .+ for any host",
         )
     return "*" + label[1].replace("\\", "").lower()
 
 
 def _path(text: str, kind: PathMatch.ValueType) -> HttpMatch:
-    """A path with {name} or {name:pattern} in it, as version 2 has them, is a pattern."""
+    """Return a path match. A path with v2's {name} or {name:pattern} becomes a regex."""
     if kind == PATH_MATCH_REGEX:
         return HttpMatch(path=_anywhere(text), path_match=kind)
     if "{" not in text:
@@ -195,14 +194,14 @@ def _path(text: str, kind: PathMatch.ValueType) -> HttpMatch:
 def _opposite(matches: list[HttpMatch]) -> HttpMatch:
     if any(one.hosts or one.unless for one in matches):
         raise InvalidInput(
-            "the rule has ! before a Host or another !, which routes cannot tell",
-            remedy="give a router for what is left out a higher priority",
+            "! before Host or before another ! is not supported",
+            remedy="route the excluded requests with a router of higher priority",
         )
     return HttpMatch(unless=map(_with_pattern, matches))
 
 
 def _with_pattern(match: HttpMatch) -> HttpMatch:
-    """Return the same match, its path written as a pattern."""
+    """Convert the match's path to a regex."""
     if match.path and match.path_match != PATH_MATCH_REGEX:
         rest = ".*" if match.path_match == PATH_MATCH_TEXT else ""
         match.path, match.path_match = re.escape(match.path) + rest, PATH_MATCH_REGEX
@@ -210,7 +209,7 @@ def _with_pattern(match: HttpMatch) -> HttpMatch:
 
 
 def both(a: HttpMatch, b: HttpMatch) -> HttpMatch:
-    """Return what holds when both do. Raises InvalidInput when no match says that."""
+    """Return the intersection of two matches. Raises InvalidInput if it cannot be expressed."""
     match = HttpMatch(headers=[*a.headers, *b.headers], unless=[*a.unless, *b.unless])
     match.hosts.extend(_common("Host", a.hosts, b.hosts))
     match.methods.extend(_common("Method", a.methods, b.methods))
@@ -218,15 +217,15 @@ def both(a: HttpMatch, b: HttpMatch) -> HttpMatch:
     longer, other = (a, b) if len(a.path) >= len(b.path) else (b, a)
     if other.path and not _holds(other, longer):
         raise InvalidInput(
-            f"the rule asks for {a.path} and for {b.path}, which is no one path",
-            remedy="write one path for both",
+            f"paths {a.path} and {b.path} cannot be combined with &&",
+            remedy="use a single path",
         )
     match.path, match.path_match = longer.path, longer.path_match
     return match
 
 
 def _holds(prefix: HttpMatch, path: HttpMatch) -> bool:
-    """Say whether every path that the longer one means begins with the shorter."""
+    """Return whether `prefix` matches every path that `path` matches."""
     is_text: Callable[[HttpMatch], bool] = lambda one: one.path_match != PATH_MATCH_REGEX  # noqa: E731
     begins = path.path.startswith(prefix.path) and is_text(prefix) and is_text(path)
     return begins and (prefix.path_match == PATH_MATCH_TEXT or prefix == path)
@@ -238,7 +237,7 @@ def _common(what: str, a: Sequence[str], b: Sequence[str]) -> list[str]:
     found = [one for one in a if one in b]
     if not found:
         raise InvalidInput(
-            f"the rule asks for two kinds of {what} at once, which nothing is",
-            remedy="write || between them",
+            f"the rule requires two different values of {what} and never matches",
+            remedy="combine them with ||",
         )
     return found

@@ -129,7 +129,7 @@ def test_the_first_route_of_the_table_wins_however_it_was_found() -> None:
         HttpMatch(path="a" * 1025, path_match=REGEX),
         HttpMatch(clients=["10.0.0.1/8"]),
     ],
-    ids=["a bomb", "a syntax error", "a reference back", "a long one", "no range"],
+    ids=["a bomb", "a syntax error", "a reference back", "a long one", "invalid address range"],
 )
 def test_what_cannot_be_matched_cheaply_is_refused(match: HttpMatch) -> None:
     with pytest.raises(InvalidInput, match="expected"):

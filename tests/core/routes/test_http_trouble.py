@@ -26,13 +26,13 @@ def wrong(one: Route, *others: Route) -> list[str]:
 def test_a_route_leads_to_ports_that_every_node_reaches() -> None:
     good = [to("web"), to("web", port=81), to("old", port=90)]
     assert wrong(route("r", backends=good)) == []
-    assert wrong(route("r")) == ["leads to no service: every answer is 503"]
+    assert wrong(route("r")) == ["has no backend service: every response is 503"]
     bad = [to("nobody"), to("on-hosts"), to("web", port=8080)]
     said = wrong(route("r", backends=bad))
-    assert said[0] == "leads to nobody, which does not exist"
+    assert said[0] == "points to nobody, which does not exist"
     assert [one.partition(",")[0] for one in said[1:]] == [
-        "leads to port 80 of on-hosts",
-        "leads to port 8080 of web",
+        "points to port 80 of on-hosts",
+        "points to port 8080 of web",
     ]
 
 
@@ -42,5 +42,5 @@ def test_of_two_routes_for_the_same_requests_the_older_wins_and_the_other_says_s
     old = route("old", asked, age=2, backends=web)
     new = route("new", HttpMatch(hosts=["A.example"], path="/x"), backends=web)
     assert wrong(old, new) == []
-    assert wrong(new, old) == ["gets no requests for a.example/x: route old does"]
+    assert wrong(new, old) == ["is shadowed by route old for a.example/x"]
     assert wrong(route("new", HttpMatch(hosts=["a.example"]), backends=web), old) == []
