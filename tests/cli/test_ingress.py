@@ -26,7 +26,7 @@ def test_explain_says_which_route_and_which_tasks_with_their_scores(
 ) -> None:
     said = run("ingress", "explain", "shop.example/cart/1").stdout
     assert said.splitlines() == [
-        "route shop_web takes it, because of shop.example, path /cart; 1 task may answer",
+        "route shop_web matches shop.example, path /cart; 1 task available",
         "",
         "shop_web:80 (100%)",
         "  shop_web.1  not asked yet",
@@ -35,8 +35,11 @@ def test_explain_says_which_route_and_which_tasks_with_their_scores(
     said = run("ingress", "explain", "shop.example/cart/1").stdout
     assert "  shop_web.1  score 0.5: first byte after 2.0 ms, 0 in flight" in said
     said = run("ingress", "explain", "https://shop.example/").stdout
-    assert said == "the answer is 404: routes of shop.example want shop.example, path /cart\n"
-    assert "no URL" in run("ingress", "explain", "http://").output
+    assert (
+        said
+        == "the response is 404: the routes for shop.example only match shop.example, path /cart\n"
+    )
+    assert "invalid URL" in run("ingress", "explain", "http://").output
 
 
 def test_top_shows_rates_over_all_routers(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

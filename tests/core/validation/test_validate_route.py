@@ -82,7 +82,10 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
             asked(HttpMatch(path="(a", path_match=PATH_MATCH_REGEX)),
             "matches[0].path: the pattern '(a' cannot be used",
         ),
-        (asked(HttpMatch(clients=["10.0.0.1/8"])), "matches[0].clients: '10.0.0.1/8' is no range"),
+        (
+            asked(HttpMatch(clients=["10.0.0.1/8"])),
+            "matches[0].clients: invalid address range '10.0.0.1/8'",
+        ),
         (asked(HttpMatch(methods=["G T"])), "matches[0].methods: has 'G T'"),
         (asked(HttpMatch(headers=[HeaderMatch()])), "matches[0].headers[0].name: has ''"),
         (asked(backends=[RouteBackend(service="w")]), "backends[0].port: is 0, expected a port"),

@@ -55,7 +55,7 @@ async def test_routes_are_listed_with_what_is_wrong(swarm: Swarm) -> None:
     await deploy(swarm.seat, shop(service="nobody"))
     lead = Lead(swarm.seat)
     (listed,) = (await routes.list_routes(ListRoutesRequest(stack="shop"))).routes
-    assert listed.troubles == ["leads to nobody, which does not exist"]
+    assert listed.troubles == ["points to nobody, which does not exist"]
     assert listed == await routes.get_route(GetRouteRequest(route="shop_web"))
 
 
@@ -66,10 +66,10 @@ async def test_a_url_is_explained_by_the_table_that_routers_have() -> None:
     lead = Lead(seat)
     routes = Routes(seat, lambda: lead)
     said = await routes.explain_url(ExplainUrlRequest(url="https://shop.example/"))
-    assert said.summary.endswith("answers 503: no task is ready behind it")
+    assert said.summary.endswith("returns 503: no task is ready")
     assert said.certificate == "shop.example"
     said = await routes.explain_url(ExplainUrlRequest(url="https://other.example/"))
-    assert said.summary == "no route names other.example: the answer is 421"
+    assert said.summary == "no route matches host other.example: the response is 421"
     assert not (await routes.get_ingress(GetIngressRequest())).nodes
 
 
