@@ -340,6 +340,7 @@ class HttpFilter(_message.Message):
     BASIC_AUTH_FIELD_NUMBER: _builtins.int
     RATE_LIMIT_FIELD_NUMBER: _builtins.int
     IP_ALLOW_LIST_FIELD_NUMBER: _builtins.int
+    REWRITE_PATH_FIELD_NUMBER: _builtins.int
     strip_prefix: _builtins.str
     """X-Forwarded-Prefix says what it was"""
     add_prefix: _builtins.str
@@ -355,6 +356,10 @@ class HttpFilter(_message.Message):
     def rate_limit(self) -> Global___RateLimit: ...
     @_builtins.property
     def ip_allow_list(self) -> Global___IpAllowList: ...
+    @_builtins.property
+    def rewrite_path(self) -> Global___PathRewrite:
+        """older nodes respond with 503 for the route's hosts"""
+
     def __init__(
         self,
         *,
@@ -366,16 +371,43 @@ class HttpFilter(_message.Message):
         basic_auth: Global___BasicAuth | None = ...,
         rate_limit: Global___RateLimit | None = ...,
         ip_allow_list: Global___IpAllowList | None = ...,
+        rewrite_path: Global___PathRewrite | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "basic_auth", b"basic_auth", "filter", b"filter", "headers", b"headers", "ip_allow_list", b"ip_allow_list", "rate_limit", b"rate_limit", "redirect", b"redirect", "replace_prefix", b"replace_prefix", "strip_prefix", b"strip_prefix"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "basic_auth", b"basic_auth", "filter", b"filter", "headers", b"headers", "ip_allow_list", b"ip_allow_list", "rate_limit", b"rate_limit", "redirect", b"redirect", "replace_prefix", b"replace_prefix", "rewrite_path", b"rewrite_path", "strip_prefix", b"strip_prefix"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "basic_auth", b"basic_auth", "filter", b"filter", "headers", b"headers", "ip_allow_list", b"ip_allow_list", "rate_limit", b"rate_limit", "redirect", b"redirect", "replace_prefix", b"replace_prefix", "strip_prefix", b"strip_prefix"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "basic_auth", b"basic_auth", "filter", b"filter", "headers", b"headers", "ip_allow_list", b"ip_allow_list", "rate_limit", b"rate_limit", "redirect", b"redirect", "replace_prefix", b"replace_prefix", "rewrite_path", b"rewrite_path", "strip_prefix", b"strip_prefix"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_filter: _TypeAlias = _typing.Literal["strip_prefix", "add_prefix", "replace_prefix", "redirect", "headers", "basic_auth", "rate_limit", "ip_allow_list"]  # noqa: Y015
+    _WhichOneofReturnType_filter: _TypeAlias = _typing.Literal["strip_prefix", "add_prefix", "replace_prefix", "redirect", "headers", "basic_auth", "rate_limit", "ip_allow_list", "rewrite_path"]  # noqa: Y015
     _WhichOneofArgType_filter: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_filter) -> _WhichOneofReturnType_filter | None: ...
 
 Global___HttpFilter: _TypeAlias = HttpFilter  # noqa: Y015
+
+@_typing.final
+class PathRewrite(_message.Message):
+    """Rewrites the path if it matches. The original path is sent in X-Replaced-Path."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGEX_FIELD_NUMBER: _builtins.int
+    REPLACEMENT_FIELD_NUMBER: _builtins.int
+    regex: _builtins.str
+    """RE2 syntax, not anchored"""
+    replacement: _builtins.str
+    """may refer to groups as $1 or ${1}"""
+    def __init__(
+        self,
+        *,
+        regex: _builtins.str = ...,
+        replacement: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["regex", b"regex", "replacement", b"replacement"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PathRewrite: _TypeAlias = PathRewrite  # noqa: Y015
 
 @_typing.final
 class IpAllowList(_message.Message):
@@ -915,7 +947,7 @@ class ServedReport(_message.Message):
 
     @_builtins.property
     def durations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """how many took so long: buckets of core/http/served.py"""
+        """how many took so long: buckets of core/routes/stats.py"""
 
     def __init__(
         self,

@@ -153,10 +153,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "HttpAction": "port path tls headers",
         "HttpFilter": (
             "strip_prefix add_prefix replace_prefix redirect headers basic_auth rate_limit "
-            "ip_allow_list"
+            "ip_allow_list rewrite_path"
         ),
         "HttpMatch": "path path_match methods headers clients unless scheme",
         "IpAllowList": "ranges",
+        "PathRewrite": "regex replacement",
         "JobLimits": "backoff_limit active_deadline_s ttl_after_finish_s",
         "LoadBalancerSpec": "ports networks mode affinity_s client_address unready weights",
         "Mount": "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create",
