@@ -21,6 +21,7 @@ from swarmpy.pb.http_pb2 import (
     HttpVersion,
     IpAllowList,
     PathMatch,
+    PathRewrite,
     RateLimit,
     Redirect,
     RouteBackend,
@@ -41,7 +42,7 @@ _GROUP = re.compile(r"\$(?:(\d+)|\{(\d+)\}|(.?))")
 RATE_MAX = 1_000_000
 
 
-def check_filter(one: HttpFilter, faults: Faults) -> None:
+def check_filter(one: HttpFilter, faults: Faults) -> None:  # noqa: C901  one case per type
     """Note everything that is wrong with one filter."""
     match one.WhichOneof("filter"):
         case "strip_prefix" | "add_prefix" | "replace_prefix" as kind:
@@ -50,6 +51,8 @@ def check_filter(one: HttpFilter, faults: Faults) -> None:
                 faults.add(kind, f"is {text!r}", "a path that begins with /", "correct it")
         case "redirect":
             _check_redirect(one.redirect, faults.under("redirect"))
+        case "rewrite_path":
+            _check_rewrite(one.rewrite_path, faults.under("rewrite_path"))
         case "headers":
             for side in ("request", "response"):
                 _check_headers(getattr(one.headers, side), faults.under(f"headers.{side}"))
@@ -82,6 +85,17 @@ def _check_replacement(redirect: Redirect, faults: Faults) -> None:
         if found[3] is not None:
             expected = "$1 or ${1} for what the first group found"
             faults.add("replacement", f"has {found[0]!r}", expected, "correct it")
+
+
+def _check_rewrite(rewrite: PathRewrite, faults: Faults) -> None:
+    if not rewrite.regex:
+        faults.add("regex", "is empty", "a regular expression", "set it")
+    faults.check_read("regex", lambda: Pattern(rewrite.regex))
+    if not re.fullmatch(
+        r"(?:[\w/.~%!&'()*+,;=:@-]|\$\d(?!\d)|\$\{\d\})*", rewrite.replacement, re.ASCII
+    ):
+        expected = "a URL path without a query, with $1 to $9 for groups"
+        faults.add("replacement", f"is {rewrite.replacement!r}", expected, "correct it")
 
 
 def _check_headers(headers: Mapping[str, str], faults: Faults) -> None:
