@@ -15,8 +15,11 @@ from swarmpy.core.routes.ranges import Ranges
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.http_pb2 import HeaderChange, HttpFilter, Redirect
+from swarmpy.pb.http_pb2 import HeaderChange, HttpFilter, PathRewrite, Redirect
 from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
+
+_DOT_SEGMENT: Final = re.compile(rb"(?i)/(?:\.|%2e){1,2}(?:/|%2f|$)")
+_REPLACED_PATH: Final = frozenset({b"x-replaced-path"})
 
 
 class PrefixFilter(Filter):
@@ -35,6 +38,29 @@ class PrefixFilter(Filter):
             request.prefix += gone
             rest = request.path[len(gone) :]
             request.path = self._new + (rest if rest[:1] == b"/" else b"/" + rest)
+        return None
+
+
+class PathRewriteFilter(Filter):
+    """Rewrites the path with a regular expression, like Traefik's replacePathRegex."""
+
+    __slots__ = ("_pattern", "_replacement")
+
+    def __init__(self, spec: PathRewrite) -> None:
+        self._pattern = Pattern(spec.regex)
+        self._replacement = _references(spec.replacement, self._pattern.groups)
+
+    def apply(self, request: Request, now: float) -> Reply | None:
+        path = self._pattern.replaced(request.path, self._replacement)
+        if path is None:
+            return None
+        if not path.startswith(b"/"):
+            path = b"/" + path
+        if _DOT_SEGMENT.search(path):  # /api../x must not become /v1/../x and escape /v1
+            return Reply(400)
+        lines = without(request.lines, _REPLACED_PATH)
+        request.lines = lines + b"\r\nX-Replaced-Path: " + request.path
+        request.path = path
         return None
 
 
@@ -171,6 +197,7 @@ _FILTERS: Final[Mapping[str, Callable[[HttpFilter], Filter]]] = {
     "strip_prefix": lambda spec: PrefixFilter(spec.strip_prefix, ""),
     "add_prefix": lambda spec: PrefixFilter("", spec.add_prefix),
     "replace_prefix": lambda spec: PrefixFilter(None, spec.replace_prefix),
+    "rewrite_path": lambda spec: PathRewriteFilter(spec.rewrite_path),
     "redirect": lambda spec: RedirectFilter(spec.redirect),
     "headers": lambda spec: HeaderFilter(spec.headers),
     "basic_auth": lambda spec: PasswordFilter(spec.basic_auth),

@@ -54,5 +54,9 @@ class Pattern:
 
     def replaced(self, value: bytes, replacement: bytes) -> bytes | None:
         """Replace every match, expanding group references. Return None if nothing matches."""
-        changed, count = self._compiled.subn(replacement, value)
-        return changed if count else None
+        result, end = b"", -1
+        for found in self._compiled.finditer(value):
+            if found.end() != end:  # as in Go, skip an empty match right after another match
+                result += value[max(end, 0) : found.start()] + found.expand(replacement)
+                end = found.end()
+        return result + value[end:] if end >= 0 else None

@@ -17,6 +17,7 @@ from swarmpy.pb.http_pb2 import (
     HeaderChange,
     HttpFilter,
     IpAllowList,
+    PathRewrite,
     RateLimit,
     Redirect,
 )
@@ -147,3 +148,30 @@ def test_who_knows_a_password_is_let_in(sent: str, *, is_let_in: bool) -> None:
 def test_a_filter_that_cannot_be_is_refused(spec: HttpFilter) -> None:
     with pytest.raises(InvalidInput):
         filter_of(spec)
+
+
+@pytest.mark.parametrize(
+    ("regex", "replacement", "path"),
+    [
+        ("^/a/(.*)", "/z/$1", b"/z/b"),
+        ("(.*)", "/z${1}", b"/z/a/b"),
+        ("^/a(/x)?/", "$1", b"/b"),
+        ("[ab]", "c", b"/c/c"),
+    ],
+)
+def test_path_is_rewritten(regex: str, replacement: str, path: bytes) -> None:
+    request = asked("/a/b?c=d", "X-Replaced-Path: /forged")
+    spec = HttpFilter(rewrite_path=PathRewrite(regex=regex, replacement=replacement))
+    assert applied(spec, request) is None
+    assert (request.path, request.query) == (path, b"?c=d")
+    assert request.lines == b"Host: x.example:8080\r\nX-Replaced-Path: /a/b"
+
+
+def test_rewrite_skips_other_paths_and_rejects_new_dot_segments() -> None:
+    spec = HttpFilter(rewrite_path=PathRewrite(regex="^/api(.*)", replacement="/v1/$1"))
+    request = asked("/other")
+    assert applied(spec, request) is None
+    assert request.path == b"/other"
+    reply = applied(spec, asked("/api../admin"))
+    assert reply is not None
+    assert reply.status == 400
