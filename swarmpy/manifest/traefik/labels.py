@@ -1,83 +1,128 @@
-"""The labels of one service that speak to Traefik, and where they stand."""
+"""The Traefik labels of one service, with their source positions."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 
+from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.traefik.version_1 import as_today
+from swarmpy.manifest.traefik.version_1 import translate_v1
+from swarmpy.manifest.tree import Fields, Items, Place, Scalar
 
 PREFIX = "traefik."
+_TRUE = {"true", "t", "1"}
+_FALSE = {"false", "f", "0"}
 
 
-@dataclass(slots=True)
+class UnusableLabel(InvalidInput):
+    """A label that makes a router or middleware unusable. It is reported as a warning."""
+
+    def __init__(self, label: str, message: str, remedy: str) -> None:
+        super().__init__(message, remedy=remedy)
+        self.label = label
+
+
 class Labels:
-    """Names are in lower case, as Traefik reads them. Each is asked for, or named in a warning."""
+    """Tracks which labels were read. Names are lowercase, as Traefik ignores their case."""
 
-    service: Reader
-    values: dict[str, str] = field(default_factory=dict)
-    _asked: set[str] = field(default_factory=set)
+    def __init__(self, service: Reader, labels: Mapping[str, str]) -> None:
+        """Warnings are reported for `service`. Version 1 labels are translated."""
+        self.service = service
+        lowered = {name.lower(): value for name, value in labels.items()}
+        self.values, self._originals = translate_v1(
+            {name: value for name, value in lowered.items() if name.startswith(PREFIX)},
+            service.path.rpartition(".")[2].lower(),
+        )
+        self.positions: dict[str, tuple[Place, str]] = {}
+        """The source position and YAML path of each label, by its name in the file."""
+        self._read: set[str] = set()
+        self._warnings: set[str] = set()
 
     def take(self, name: str, default: str = "") -> str:
-        """Return a label's value."""
-        self._asked.add(name)
+        """Return a label's value and mark it as read."""
+        self._read.add(name)
         return self.values.get(name, default)
 
     def flag(self, name: str, *, default: bool = False) -> bool:
-        """Return what a label says that is true or false."""
-        text = self.take(name, str(default)).lower()
-        if text not in {"true", "false"}:
-            self.fault(name, f"found {text!r}", "true or false")
-        return text == "true"
+        """Return a boolean label. Raises UnusableLabel."""
+        text = (self.take(name) or str(default)).lower()
+        if text not in _TRUE | _FALSE:
+            raise UnusableLabel(name, f"invalid boolean {text!r}", "use true or false")
+        return text in _TRUE
 
-    def number(self, name: str, default: float = 0) -> float:
-        """Return a label that is a number; the text that is none is recorded."""
+    def integer(self, name: str, default: int = 0, *, low: int = 0, high: int = 2**31 - 1) -> int:
+        """Return an integer label. Raises UnusableLabel."""
         text = self.take(name)
         try:
-            return float(text) if text else default
+            value = int(text) if text else default
         except ValueError:
-            self.fault(name, f"found {text!r}", "a number")
-            return default
+            raise UnusableLabel(name, f"invalid number {text!r}", "use an integer") from None
+        if not low <= value <= high:
+            raise UnusableLabel(name, f"{value} is out of range", f"use {low} to {high}")
+        return value
 
     def texts(self, name: str) -> list[str]:
-        """Return a label's value that is a list with commas."""
-        return [one.strip() for one in self.take(name).split(",") if one.strip()]
+        """Return a comma-separated label as a list."""
+        return [item.strip() for item in self.take(name).split(",") if item.strip()]
 
-    def below(self, start: str) -> Iterator[tuple[str, str]]:
-        """Yield what follows `start` in each name that begins with it, and the whole name."""
+    def below(self, prefix: str) -> Iterator[tuple[str, str]]:
+        """Yield the suffix and the full name of each label that starts with `prefix`."""
         for name in sorted(self.values):
-            if name.startswith(start):
-                yield name.removeprefix(start), name
+            if name.startswith(prefix):
+                yield name.removeprefix(prefix), name
 
-    def named(self, start: str) -> list[str]:
-        """Return the next part of every name below `start`: names that people gave."""
-        return list(dict.fromkeys(rest.partition(".")[0] for rest, _ in self.below(start)))
+    def named(self, prefix: str) -> list[str]:
+        """Return the distinct name components that follow `prefix`, such as router names."""
+        return list(dict.fromkeys(rest.partition(".")[0] for rest, _ in self.below(prefix)))
 
-    def fault(self, name: str, what: str, expected: str = "", remedy: str = "") -> None:
-        self.service.fault("labels", f"{name}: {what}", expected, remedy)
+    def unread(self, prefix: str = "") -> list[str]:
+        """Return the labels that start with `prefix` and have not been read."""
+        return [name for _, name in self.below(prefix) if name not in self._read]
 
-    def warn(self, name: str, why: str) -> None:
-        self.tell(name, f"has no effect: {why}")
+    def skip(self, group: str) -> None:
+        """Mark a label and all labels under it as read, when one warning covers them."""
+        self._read.update([group, *self.unread(f"{group}.")])
 
-    def tell(self, name: str, what: str) -> None:
-        """Warn of what a label means here."""
-        place, path = self.service.place_of("labels"), self.service.path_of("labels")
-        self.service.problems.warn(place, path, f"{name} {what}")
+    def ignore(self, name: str, reason: str) -> None:
+        """Warn that a label, or a group of labels, has no effect."""
+        self.skip(name)
+        self.warn(name, f"has no effect: {reason}")
 
-    def left(self, start: str = "") -> Iterator[str]:
-        """Yield the names that begin so and that nobody asked for."""
-        return (name for _, name in self.below(start) if name not in self._asked)
+    def original(self, name: str) -> str:
+        """Return a label's name as written in the file. For a group, return its first label."""
+        if name not in self.values:
+            name = next((label for _, label in self.below(f"{name}.")), name)
+        return self._originals.get(name, name)
+
+    def warn(self, name: str, message: str) -> None:
+        """Report a warning once, at the position of the label."""
+        name = self.original(name)
+        text = "".join(c if c.isprintable() else repr(c)[1:-1] for c in f"{name} {message}")
+        if text not in self._warnings:
+            self._warnings.add(text)
+            place, path = self.positions.get(name, (self.service.place, self.service.path))
+            self.service.problems.warn(place, path, text)
 
 
 def read_labels(service: Reader) -> Labels:
-    """Return Traefik's labels of a service: those of its containers, and of deploy."""
-    readers = (service, service.section("deploy"))
-    return labels_among(service, *(one.filled("labels") for one in readers if one is not None))
+    """Return the Traefik labels of a service. `deploy.labels` overrides `labels`."""
+    values: dict[str, str] = {}
+    positions: dict[str, tuple[Place, str]] = {}
+    for reader in (service, service.section("deploy")):
+        if reader is not None:
+            values |= reader.filled("labels")
+            for name, place in _label_positions(reader):
+                positions[name.lower()] = place, reader.path_of("labels")
+    labels = Labels(service, values)
+    labels.positions = positions
+    return labels
 
 
-def labels_among(service: Reader, *given: Mapping[str, str]) -> Labels:
-    """Return those that speak to Traefik; `service` is where they are named if they are wrong."""
-    values = {name.lower(): value for one in given for name, value in one.items()}
-    speaking = {name: values[name] for name in values if name.startswith(PREFIX)}
-    return Labels(service, as_today(speaking, service.path.rpartition(".")[2].lower()))
+def _label_positions(reader: Reader) -> Iterator[tuple[str, Place]]:
+    value = reader.value("labels")
+    if isinstance(value, Fields):
+        yield from ((name, entry.key_place) for name, entry in value.entries.items())
+    elif isinstance(value, Items):
+        for item in value:
+            if isinstance(item, Scalar):
+                yield item.text.partition("=")[0], item.place

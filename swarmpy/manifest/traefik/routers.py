@@ -1,197 +1,474 @@
-"""Traefik's routers, with the services and middlewares that they name, as routes.
+"""Translates Traefik routers, with their services and middlewares, to routes.
+
+A label never fails a deployment. It is applied, ignored with a warning, or its router is left out
+with a warning. A router is never deployed without an access restriction that its labels request.
 
 Source: https://doc.traefik.io/traefik/reference/routing-configuration/other-providers/swarm/
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from functools import cached_property
+from itertools import product
 from typing import TypeAlias
 
+from swarmpy.core.validation.errors import Faults
+from swarmpy.core.validation.route import MATCHES_MAX, PRIORITY_MAX, check_route
 from swarmpy.errors import InvalidInput
-from swarmpy.manifest.traefik.labels import Labels, labels_among
-from swarmpy.manifest.traefik.middlewares import START as MIDDLEWARES
-from swarmpy.manifest.traefik.middlewares import read_middleware
+from swarmpy.manifest.reader import EXTENSION
+from swarmpy.manifest.traefik.labels import Labels, UnusableLabel
+from swarmpy.manifest.traefik.middlewares import MIDDLEWARES, Middleware, read_middleware
 from swarmpy.manifest.traefik.rule import read_rule
-from swarmpy.pb.http_pb2 import HTTP_VERSION_2, HttpFilter, HttpMatch, RouteBackend, RouteSpec
+from swarmpy.manifest.tree import Fields, Items, Scalar
+from swarmpy.pb.http_pb2 import HTTP_VERSION_2, HttpMatch, RouteBackend, RouteSpec
 
 Elsewhere: TypeAlias = Callable[[], Iterable[Mapping[str, str]]]
-"""Returns the labels of each service that runs already."""
+"""Returns the labels of each service that is already deployed."""
 ROUTERS = "traefik.http.routers."
 SERVICES = "traefik.http.services."
+ENABLE = "traefik.enable"
 SCHEMES = {"web": "http", "http": "http", "websecure": "https", "https": "https"}
-"""Entry point, as most people call it -> how requests come there."""
-OWN_PROVIDERS = {"", "docker", "swarm"}
-INTERNAL = "internal"
-NOBODY = "noop"
-"""Traefik's service for routers whose middlewares answer."""
-WITHOUT_EFFECT = {
+"""The scheme for each conventional entry point name."""
+LABEL_PROVIDERS = {"", "docker", "swarm"}
+IGNORED_ROUTER_OPTIONS = ("tls.domains", "observability.", "rulesyntax")
+"""Any other unknown router option could be a restriction, such as a misspelled `middlewares`."""
+IGNORED_PREFIXES = {
     "traefik.docker.": "routes reach a service on every network",
     "traefik.swarm.": "routes reach a service on every network",
-    "traefik.http.services.": "it is the default here, or has no like",
-    "traefik.http.routers.": "it is the default here, or has no like",
-    "traefik.constraint": "every node has all routes",
+    "traefik.constraint": "every ingress node serves all routes",
+    SERVICES: "the option is not supported, or no deployed router uses the service",
+    ROUTERS: "the option is not supported",
+    "": "the label is not supported, or belongs to a version 1 frontend without a rule",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Labelled:
-    """A service of the file, with what its labels say to Traefik."""
+    """A service of the Compose file and its Traefik labels."""
 
     labels: Labels
     name: str
-    """In the swarm."""
+    """The service's name in the swarm."""
     port: int
-    """Where routes lead that name none."""
+    """The default port for its routes."""
+
+
+@dataclass(slots=True, eq=False)
+class _Router:
+    owner: Labelled
+    name: str
+    route: RouteSpec
+    """Has no matches if the rule is unusable."""
+    is_deployed: bool = True
+    is_restricted: bool = False
+    """Whether its labels restrict access, or might."""
+
+    @property
+    def group(self) -> str:
+        return ROUTERS + self.name
+
+    def leave_out(self, label: str, reason: str) -> None:
+        self.is_deployed = False
+        self.owner.labels.skip(self.group)
+        self.owner.labels.warn(label, f"prevents deploying router {self.name!r}: {reason}")
 
 
 class Traefik:
-    """The labels of a whole file: what one service defines, others may name."""
+    """Translates the labels of a whole file, whose services may refer to each other's labels."""
 
     def __init__(self, services: Sequence[Labelled], elsewhere: Elsewhere = tuple) -> None:
-        """`elsewhere` is asked for middlewares that no service of the file defines."""
+        """`elsewhere` is only called if a middleware is not defined in the file."""
         self._services = services
-        self._elsewhere = elsewhere
-        self._read: dict[str, list[HttpFilter]] = {}
-        """Middlewares by name."""
+        self._deployed_labels = elsewhere
+        self._enabled = [service for service in services if _is_enabled(service.labels)]
+        self._middlewares: dict[str, Middleware] = {}
+        self._used: set[str] = set()
 
     def routes(self, number: int) -> Iterator[RouteSpec]:
-        """Yield the routes that the labels of one service ask for."""
-        own = self._services[number]
-        labels = own.labels
-        if not labels.values or not labels.flag("traefik.enable", default=True):
-            return
-        names = labels.named(ROUTERS)
-        if not names and "traefik.enable" in labels.values:
-            labels.warn("traefik.enable", "no label has a rule for a router")
-        for name in names:
-            route = self._route(own, name)
-            if route is not None:
-                yield route
+        """Yield the routes of the service at this index."""
+        yield from self._routes.get(self._services[number].name, ())
 
     def done(self) -> None:
-        """Name what no route asked for, once all are read: it has no effect, or is refused."""
-        for one in self._services:
-            if one.labels.flag("traefik.enable", default=True):
-                _name_what_is_left(one.labels)
+        """Warn about the labels that no route has used. Call this after `routes`."""
+        for service in self._enabled:
+            labels = service.labels
+            has_streams = _report_stream_routers(service)
+            if ENABLE in labels.values and not (
+                has_streams or labels.named(ROUTERS) or labels.named(MIDDLEWARES)
+            ):
+                labels.ignore(ENABLE, "no label defines a router; add a rule")
+            for name in labels.named(MIDDLEWARES):
+                if name not in self._used:
+                    message = "is not used in this file; other stacks can refer to it"
+                    labels.warn(MIDDLEWARES + name, message)
+                    labels.skip(MIDDLEWARES + name)
+            for label in labels.unread():
+                if label.startswith(MIDDLEWARES):
+                    labels.ignore(label, "no deployed router uses this definition")
+                else:
+                    prefix = next(filter(label.startswith, IGNORED_PREFIXES))
+                    labels.ignore(label, IGNORED_PREFIXES[prefix])
 
-    def _route(self, own: Labelled, name: str) -> RouteSpec | None:
-        labels, start = own.labels, f"{ROUTERS}{name}."
-        rule = labels.take(f"{start}rule")
-        if not rule:
-            labels.fault(f"{start}rule", "is missing", "for example Host(`shop.example`)")
-            return None
-        try:
-            matches = read_rule(rule)
-        except InvalidInput as error:
-            labels.fault(f"{start}rule", error.message, remedy=error.remedy)
-            return None
-        route = RouteSpec(
-            name=f"{own.name.partition('_')[0]}_{name}",
-            matches=matches,
-            # Without a priority, Traefik lets the longer rule win.
-            priority=int(labels.number(f"{start}priority")) or len(rule),
-        )
-        for middleware in labels.texts(f"{start}middlewares"):
-            route.filters.extend(self._filters(labels, f"{start}middlewares", middleware))
-        is_secure = _read_scheme(labels, start, route.matches) == "https"
-        _read_tls(labels, start, route, is_secure=is_secure)
-        return route if self._lead(route, own, name) else None
+    @cached_property
+    def _routes(self) -> Mapping[str, list[RouteSpec]]:
+        routers = [
+            self._read_router(service, name)
+            for service in self._enabled
+            for name in service.labels.named(ROUTERS)
+        ]
+        _resolve_duplicates(routers)
+        for router in [r for r in routers if r.is_restricted and not r.is_deployed]:
+            _prevent_fallthrough(router, routers)
+        routes: defaultdict[str, list[RouteSpec]] = defaultdict(list)
+        for router in routers:
+            if router.is_deployed:
+                routes[router.owner.name].append(router.route)
+        return routes
 
-    def _lead(self, route: RouteSpec, own: Labelled, router: str) -> bool:
-        """Let a route lead where its router does; say whether that is anywhere."""
-        labels, at = own.labels, f"{ROUTERS}{router}.service"
-        wanted, _, provider = labels.take(at).lower().partition("@")
-        if provider == INTERNAL and wanted != NOBODY:
-            labels.warn(at, "the swarm's own routers follow these labels: see swarmpy ingress ls")
-            return False
-        if wanted and provider != INTERNAL:
-            holders = [one for one in self._services if wanted in one.labels.named(SERVICES)]
-        else:
-            holders, services = [own], labels.named(SERVICES)
-            wanted = router if router in services else "".join(services[:1])
-            if wanted != router and len(services) > 1:
-                what = f"is missing, and there are the services {', '.join(services)}"
-                labels.fault(at, what, "the one that is meant")
-        if not holders:
-            labels.fault(at, f"no label of this file defines {wanted!r}", "its definition")
-            return False
-        _read_service(holders[0], wanted, route)
-        return True
+    def _read_router(self, owner: Labelled, name: str) -> _Router:
+        labels = owner.labels
+        router = _Router(owner, name, RouteSpec(name=f"{owner.name.partition('_')[0]}_{name}"))
+        if not labels.take(f"{router.group}.rule"):
+            router.leave_out(router.group, "it has no rule; add one such as Host(`shop.example`)")
+            return router
+        errors = []
+        for step in (_read_matches, self._read_restrictions, self._read_backend):
+            try:
+                step(router)
+            except UnusableLabel as error:
+                errors.append(error)
+        if not errors:
+            errors = [UnusableLabel(router.group, line, "") for line in _validate(router.route)]
+        for problem in errors:
+            router.leave_out(problem.label, _describe(problem))
+        return router
 
-    def _filters(self, labels: Labels, at: str, reference: str) -> Iterable[HttpFilter]:
-        """Return what a middleware does, whichever service of the file or the swarm defines it."""
+    def _read_restrictions(self, router: _Router) -> None:
+        """Read the middlewares and TLS settings. If that fails, the router counts as restricted."""
+        labels, prefix = router.owner.labels, f"{router.group}."
+        router.is_restricted = True
+        _read_tls(router)
+        pending = labels.texts(f"{prefix}middlewares")
+        for _ in range(MATCHES_MAX):
+            if not pending:
+                break
+            middleware = self._middleware(labels, f"{prefix}middlewares", pending.pop(0))
+            pending[:0] = middleware.chain
+            router.route.filters.extend(middleware.filters)
+            if limit := middleware.max_body_bytes:
+                policy = router.route.policy
+                policy.max_body_bytes = min(limit, policy.max_body_bytes or limit)
+        if pending:
+            message = f"it has a circular chain or more than {MATCHES_MAX} middlewares"
+            raise UnusableLabel(f"{prefix}middlewares", message, "shorten the chain")
+        for label in labels.unread(prefix):
+            if not label.removeprefix(prefix).startswith((*IGNORED_ROUTER_OPTIONS, "service")):
+                message = "the option is unknown and may restrict access"
+                raise UnusableLabel(label, message, "correct or remove it")
+        router.is_restricted = _restricts_access(router.route)
+
+    def _middleware(self, labels: Labels, label: str, reference: str) -> Middleware:
+        """Look up a middleware in the file, then in deployed services. Raises UnusableLabel."""
         name, _, provider = reference.lower().partition("@")
-        if name in self._read:
-            return self._read[name]
-        if provider in OWN_PROVIDERS:
-            of_file = (one.labels for one in self._services)
-            others = (labels_among(labels.service, one) for one in self._elsewhere())
-            for one in chain(of_file, others):
-                if name in one.named(MIDDLEWARES):
-                    self._read[name] = list(read_middleware(one, name))
-                    return self._read[name]
-        what = f"no label of this file, or of a service that is there, defines {reference!r}"
-        labels.fault(at, what, "its definition")
-        return ()
+        if provider not in LABEL_PROVIDERS:
+            raise UnusableLabel(
+                label,
+                f"middleware {reference!r} is not defined by labels and may restrict access",
+                f"define it with labels and remove @{provider}",
+            )
+        self._used.add(name)
+        if name not in self._middlewares:
+            source = self._find_definition(labels, name)
+            if source is None:
+                raise UnusableLabel(
+                    label,
+                    f"middleware {reference!r} is not defined and may restrict access",
+                    "define it, or deploy the stack that does and then deploy this stack again",
+                )
+            try:
+                self._middlewares[name] = read_middleware(source, name)
+            except UnusableLabel as error:
+                if source is labels:
+                    raise
+                message = f"{source.original(error.label)}: {error.message}"
+                raise UnusableLabel(label, message, error.remedy) from None
+        return self._middlewares[name]
+
+    def _find_definition(self, referrer: Labels, name: str) -> Labels | None:
+        for service in self._services:
+            if name in service.labels.named(MIDDLEWARES):
+                return service.labels
+        deployed = (Labels(referrer.service, values) for values in self._deployed)
+        return next((labels for labels in deployed if name in labels.named(MIDDLEWARES)), None)
+
+    @cached_property
+    def _deployed(self) -> list[Mapping[str, str]]:
+        return list(self._deployed_labels())
+
+    def _read_backend(self, router: _Router) -> None:
+        labels, label = router.owner.labels, f"{router.group}.service"
+        name, _, provider = labels.take(label).lower().partition("@")
+        if provider == "internal" and name != "noop":
+            message = "Traefik's internal services do not exist in the swarm's router"
+            raise UnusableLabel(label, message, "see swarmpy ingress ls")
+        if name and provider != "internal":
+            owners = (one for one in self._services if name in one.labels.named(SERVICES))
+            target = next(owners, None) if provider in LABEL_PROVIDERS else None
+            if target is None:
+                message = f"no label in this file defines service {labels.take(label)!r}"
+                raise UnusableLabel(label, message, "add a loadbalancer.server.port label for it")
+        else:
+            target, names = router.owner, labels.named(SERVICES)
+            name = router.name if router.name in names else "".join(names[:1])
+            if name != router.name and len(names) > 1:
+                message = f"it could use any of the services {', '.join(names)}"
+                raise UnusableLabel(router.group, message, f"choose one with {label}")
+        try:
+            _read_service(target, name, router.route)
+        except UnusableLabel as error:
+            if target is router.owner:
+                raise
+            raise UnusableLabel(label, f"{error.label}: {error.message}", error.remedy) from None
+        port = router.route.backends[0].port
+        if _is_host_port(target, port):
+            if not any(spec.redirect.scheme for spec in router.route.filters) or any(
+                match.scheme != "http" for match in router.route.matches
+            ):
+                message = f"port {port} of {target.name} is published in host mode"
+                raise UnusableLabel(router.group, message, "use mode ingress or do not publish it")
+            del router.route.backends[:]  # it only redirects, so it needs no backend
 
 
-def _read_scheme(labels: Labels, start: str, matches: Iterable[HttpMatch]) -> str:
-    """Let a router answer at its entry points alone. Return how requests come there; "": anyhow."""
-    schemes = set()
-    for entry_point in labels.texts(f"{start}entrypoints"):
-        schemes.add(SCHEMES.get(entry_point, ""))
-        if entry_point not in SCHEMES:
-            why = f"routes answer on the nodes' ports for HTTP and HTTPS, not on {entry_point}"
-            labels.warn(f"{start}entrypoints", why)
-    scheme = "".join(schemes) if len(schemes) == 1 else ""
-    for match in matches:
+def _describe(error: UnusableLabel) -> str:
+    return f"{error.message}; {error.remedy}" if error.remedy else error.message
+
+
+def _validate(route: RouteSpec) -> list[str]:
+    errors = Faults()
+    check_route(route, errors)
+    return errors.lines
+
+
+def _is_enabled(labels: Labels) -> bool:
+    try:
+        return labels.flag(ENABLE, default=True)
+    except UnusableLabel as error:
+        labels.warn(ENABLE, f"prevents deploying the service's routers: {_describe(error)}")
+        return False
+
+
+def _read_matches(router: _Router) -> None:
+    """Read the rule, the priority and the entry points."""
+    labels, prefix = router.owner.labels, f"{router.group}."
+    rule = labels.take(f"{prefix}rule")
+    entry_points = labels.texts(f"{prefix}entrypoints")
+    router.route.priority = PRIORITY_MAX  # assume the worst if the label is invalid
+    # Without a priority, the longer rule wins.
+    priority = labels.integer(f"{prefix}priority", low=-(2**63), high=2**63) or len(rule)
+    router.route.priority = max(-PRIORITY_MAX, min(priority, PRIORITY_MAX))
+    if router.route.priority != priority:
+        labels.warn(f"{prefix}priority", f"is out of range; using {router.route.priority}")
+    try:
+        matches = read_rule(rule)
+    except InvalidInput as error:
+        raise UnusableLabel(f"{prefix}rule", error.message, error.remedy) from None
+    if errors := _validate(RouteSpec(name="rule", matches=matches)):
+        raise UnusableLabel(f"{prefix}rule", errors[0], "")
+    router.route.matches.extend(matches)
+    for name in entry_points:
+        if name not in SCHEMES:
+            message = f"is not applied: the route is served on the ingress ports, not on {name}"
+            labels.warn(f"{prefix}entrypoints", message)
+    schemes = {SCHEMES.get(name, "") for name in entry_points}
+    if len(schemes) == 1:
+        _set_scheme(router.route, schemes.pop())
+
+
+def _set_scheme(route: RouteSpec, scheme: str) -> None:
+    for match in route.matches:
         match.scheme = scheme
-    return scheme
 
 
-def _read_tls(labels: Labels, start: str, route: RouteSpec, *, is_secure: bool) -> None:
-    """A resolver of certificates is ACME's here; without one, the swarm signs them itself."""
-    resolver, is_asked = labels.take(f"{start}tls.certresolver"), labels.flag(f"{start}tls")
-    has_host = any(match.hosts for match in route.matches)
-    if resolver:
+def _read_tls(router: _Router) -> None:
+    """Any certificate resolver means ACME. Without one, the cluster CA signs the certificate."""
+    labels, route, label = router.owner.labels, router.route, f"{router.group}.tls"
+    resolver, is_requested = labels.take(f"{label}.certresolver"), labels.flag(label)
+    options = labels.take(f"{label}.options")
+    if options.partition("@")[0] == "default":
+        labels.ignore(f"{label}.options", "the router's own TLS settings apply")
+    elif options:
+        raise UnusableLabel(
+            f"{label}.options",
+            f"TLS options {options!r} are not supported and may require client certificates",
+            "remove the label if they do not",
+        )
+    hosts = [host for match in route.matches for host in match.hosts]
+    if not hosts:
+        if (resolver or is_requested) and route.matches:
+            labels.warn(label, "gets no certificate: the rule names no host")
+    elif resolver and all("." in host and not host.startswith("*") for host in hosts):
         route.tls.acme = True
-    elif is_asked or (is_secure and has_host):
+    elif resolver or is_requested:
         route.tls.cluster = True
-        if not is_asked:
-            what = "names no certresolver: the swarm itself signs the certificate"
-            labels.tell(f"{start}tls", what)
+        if resolver:
+            reason = "ACME needs a full public host name, so the cluster CA signs the certificate"
+            labels.ignore(f"{label}.certresolver", reason)
+    elif route.matches[0].scheme == "https":
+        route.tls.cluster = True
+        message = "has no tls.certresolver: the cluster CA signs the certificate"
+        labels.warn(f"{router.group}.entrypoints", message)
 
 
-def _read_service(holder: Labelled, name: str, route: RouteSpec) -> None:
-    """Let a route lead to a service of Traefik's, which is a port of ours and how it is asked."""
-    labels, start = holder.labels, f"{SERVICES}{name}.loadbalancer."
-    port = int(labels.number(f"{start}server.port", holder.port))
-    route.backends.append(RouteBackend(service=holder.name, port=port))
-    scheme = labels.take(f"{start}server.scheme", "http")
+def _read_service(target: Labelled, name: str, route: RouteSpec) -> None:
+    """Set a route's backend and policy from a Traefik service."""
+    labels, prefix = target.labels, f"{SERVICES}{name}.loadbalancer."
+    if labels.take(f"{prefix}server.url"):
+        raise UnusableLabel(f"{prefix}server.url", "URLs are not supported", "use server.port")
+    port = labels.integer(f"{prefix}server.port", target.port, low=1, high=65535)
+    route.backends.append(RouteBackend(service=target.name, port=port))
+    scheme = labels.take(f"{prefix}server.scheme", "http")
     if scheme == "h2c":
         route.policy.version = HTTP_VERSION_2
     elif scheme != "http":
-        labels.fault(f"{start}server.scheme", f"found {scheme!r}", "http or h2c")
-    cookie, *is_sticky = (
-        labels.take(f"{start}sticky{part}") for part in (".cookie.name", ".cookie", "")
-    )
-    if cookie or any(is_sticky):
+        message = f"upstream scheme {scheme!r} is not supported"
+        raise UnusableLabel(f"{prefix}server.scheme", message, "use a port with http or h2c")
+    if not labels.flag(f"{prefix}passhostheader", default=True):
+        labels.ignore(f"{prefix}passhostheader", "the Host header is always forwarded")
+    cookie = labels.take(f"{prefix}sticky.cookie.name")
+    switches = [labels.take(f"{prefix}sticky{part}").lower() for part in (".cookie", "")]
+    if cookie or any(switch not in {"", "false"} for switch in switches):
         route.policy.sticky_cookie = cookie or "swarmpy"
-    path = labels.take(f"{start}healthcheck.path")
-    if path:
+    if path := labels.take(f"{prefix}healthcheck.path"):
         route.policy.health_check.path = path
 
 
-def _name_what_is_left(labels: Labels) -> None:
-    for name in labels.left():
-        if name.startswith(MIDDLEWARES):
-            continue  # what nobody names does nothing, in Traefik as here
-        for start, why in WITHOUT_EFFECT.items():
-            if name.startswith(start):
-                labels.warn(name, why)
-                break
+def _is_host_port(service: Labelled, port: int) -> bool:
+    """Return whether a TCP port is only published in host mode, which routes cannot reach."""
+    ports = service.labels.service.value("ports")
+    modes = set()
+    for item in ports if isinstance(ports, Items) else ():
+        if isinstance(item, Scalar):
+            if item.text.removesuffix("/tcp").rpartition(":")[2] == str(port):
+                return False
+        elif isinstance(item, Fields):
+            texts = {
+                k: e.value.text for k, e in item.entries.items() if isinstance(e.value, Scalar)
+            }
+            if texts.get("target") == str(port) and texts.get("protocol", "tcp") == "tcp":
+                modes.add(texts.get("mode"))
+    return modes == {"host"}
+
+
+def _restricts_access(route: RouteSpec) -> bool:
+    return any(s.HasField("basic_auth") or s.HasField("ip_allow_list") for s in route.filters)
+
+
+def _match_key(route: RouteSpec) -> bytes:
+    key = RouteSpec(matches=route.matches, priority=route.priority)
+    return key.SerializeToString(deterministic=True)
+
+
+def _handling(route: RouteSpec) -> RouteSpec:
+    return RouteSpec(backends=route.backends, filters=route.filters, policy=route.policy)
+
+
+def _resolve_duplicates(routers: Sequence[_Router]) -> None:
+    """Separate or leave out routers that match the same requests but handle them differently."""
+    seen: dict[bytes, _Router] = {}
+    for router in sorted(routers, key=lambda router: not router.is_restricted):
+        if not router.is_deployed:
+            continue
+        route = router.route
+        first = seen.setdefault(_match_key(route), router)
+        if _handling(first.route) == _handling(route):
+            continue
+        if not route.matches[0].scheme and first.route.HasField("tls") != route.HasField("tls"):
+            # In Traefik, a router with TLS only serves HTTPS, and one without only HTTP.
+            del seen[_match_key(route)]
+            for other in (first, router):
+                _set_scheme(other.route, "https" if other.route.HasField("tls") else "http")
+                _keep_first(other, seen)
         else:
-            labels.fault(name, "has no meaning for routes", remedy="remove it")
+            _keep_first(router, seen)
+
+
+def _keep_first(router: _Router, seen: dict[bytes, _Router]) -> None:
+    first = seen.setdefault(_match_key(router.route), router)
+    if first is not router:
+        reason = f"router {first.name!r} matches the same requests; change its rule or priority"
+        router.leave_out(f"{router.group}.rule", reason)
+        if first.is_restricted:  # it takes the requests, so they cannot fall through
+            router.is_restricted = False
+
+
+def _prevent_fallthrough(omitted: _Router, routers: Sequence[_Router]) -> None:
+    """Keep the requests of an omitted, restricted router from reaching a broader route.
+
+    Otherwise, leaving out the router for /admin would expose /admin through the router for /.
+    """
+    route = omitted.route
+    others = [r for r in routers if r.is_deployed and r.route.priority <= route.priority]
+    if not route.matches:  # its requests are unknown, so they cannot be blocked selectively
+        targets = {omitted.owner.name, *(backend.service for backend in route.backends)}
+        for other in others:
+            if any(backend.service in targets for backend in other.route.backends):
+                reason = f"it could bypass the restrictions of router {omitted.name!r}; fix that"
+                other.leave_out(f"{other.group}.rule", reason)
+        return
+    others = [other for other in others if _may_overlap(route.matches, other.route.matches)]
+    extension = omitted.owner.labels.service.value(EXTENSION)
+    if not others and not (isinstance(extension, Fields) and "ingress" in extension.entries):
+        return
+    priority = min(
+        route.priority + any(r.route.priority == route.priority for r in others), PRIORITY_MAX
+    )
+    omitted.route = RouteSpec(name=route.name, matches=route.matches, priority=priority)
+    if _validate(omitted.route):  # the name is the only part that can be invalid
+        omitted.route.name = omitted.owner.name
+    for other in routers:
+        if other.is_deployed and _match_key(other.route) == _match_key(omitted.route):
+            reason = f"it could bypass the restrictions of router {omitted.name!r}; fix that"
+            other.leave_out(f"{other.group}.rule", reason)
+    omitted.is_deployed = True
+    message = "gets status 503, so that no other route serves these requests without restrictions"
+    omitted.owner.labels.warn(f"{omitted.group}.rule", message)
+
+
+def _may_overlap(first: Iterable[HttpMatch], second: Iterable[HttpMatch]) -> bool:
+    """Return whether one request could match both, judging only by scheme and host."""
+    for a, b in product(first, second):
+        if a.scheme and b.scheme and a.scheme != b.scheme:
+            continue
+        hosts = [*a.hosts, *b.hosts]
+        if not a.hosts or not b.hosts or any(host.startswith("*") for host in hosts):
+            return True
+        if set(a.hosts) & set(b.hosts):
+            return True
+    return False
+
+
+def _report_stream_routers(service: Labelled) -> bool:
+    """Warn about TCP and UDP routers, and return whether there are any.
+
+    Their ports are not published automatically: the entry point's port is not in the labels, and a
+    published port would bypass the router's SNI rule, TLS and allow list.
+    """
+    labels, found = service.labels, False
+    for protocol in ("tcp", "udp"):
+        routers, services = f"traefik.{protocol}.routers.", f"traefik.{protocol}.services."
+        for name in labels.named(routers):
+            found = True
+            target = labels.take(f"{routers}{name}.service").lower().partition("@")[0]
+            target = target or "".join(labels.named(services)[:1])
+            port = labels.take(f"{services}{target}.loadbalancer.server.port", "PORT")
+            labels.ignore(
+                routers + name,
+                f"{protocol.upper()} router {name!r} is not deployed; publish the port with "
+                f'ports: ["{port}:{port}/{protocol}"], without SNI rules, TLS or middlewares',
+            )
+        if labels.named(routers):
+            labels.skip(f"traefik.{protocol}")
+    return found
