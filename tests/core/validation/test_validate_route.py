@@ -80,7 +80,7 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
         (asked(HttpMatch(path="a")), "matches[0].path: is 'a', expected a path"),
         (
             asked(HttpMatch(path="(a", path_match=PATH_MATCH_REGEX)),
-            "matches[0].path: the pattern '(a' cannot be used",
+            "matches[0].path: invalid pattern '(a'",
         ),
         (
             asked(HttpMatch(clients=["10.0.0.1/8"])),
@@ -99,7 +99,7 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
         (doing(redirect=Redirect()), "filters[0].redirect: has neither or both"),
         (
             asked(HttpMatch(path="((a{999}){999}){999}", path_match=PATH_MATCH_REGEX)),
-            "cannot be used",
+            "invalid pattern",
         ),
         (doing(redirect=Redirect(regex="a", replacement="$x")), "replacement: has '$x'"),
         (doing(headers=HeaderChange(request={"a:": "b"})), "filters[0].headers.request: has 'a:'"),
