@@ -1,4 +1,4 @@
-"""A server behind the router that reads requests as h11 does, and answers with any bytes."""
+"""An upstream server that parses requests with h11 and can respond with arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b"
 
 @dataclass(frozen=True)
 class Seen:
-    """One request as the backend understood it."""
+    """A request as the upstream parsed it."""
 
     method: str
     target: str
@@ -28,7 +28,7 @@ class Seen:
 
 
 Answer: TypeAlias = Callable[[Seen, socket.socket], bool]
-"""Sends something; says whether the connection goes on."""
+"""Sends a response and returns whether to keep the connection open."""
 
 
 def echo(seen: Seen, sock: socket.socket) -> bool:
@@ -37,7 +37,7 @@ def echo(seen: Seen, sock: socket.socket) -> bool:
 
 
 def sends(*pieces: bytes, then_closes: bool = False) -> Answer:
-    """Return an answer of these bytes, each in a packet of its own."""
+    """Return a responder that sends each piece in its own packet."""
 
     def answer(_seen: Seen, sock: socket.socket) -> bool:
         for piece in pieces:
@@ -49,13 +49,13 @@ def sends(*pieces: bytes, then_closes: bool = False) -> Answer:
 
 @dataclass
 class Backend:
-    """Answers by path; what it does not know it echoes."""
+    """Responds according to the path, and echoes the body for unknown paths."""
 
     port: int
     answers: Mapping[str, Answer]
     seen: list[Seen] = field(default_factory=list)
     wrong: list[str] = field(default_factory=list)
-    """What h11 did not understand."""
+    """h11's parse errors."""
 
     def serve(self, sock: socket.socket) -> None:
         with sock, contextlib.suppress(OSError):
@@ -95,7 +95,7 @@ class Backend:
 
 @contextlib.contextmanager
 def backend(answers: Mapping[str, Answer] | None = None) -> Iterator[Backend]:
-    """Run one for the length of a block."""
+    """Run an upstream for the duration of the block."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         running = Backend(listening.getsockname()[1], answers or {})
 

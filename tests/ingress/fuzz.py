@@ -1,10 +1,9 @@
-"""Tries very many requests, and those most that lead to code which was not reached before:
+"""Coverage-guided fuzzing of the request parser:
 
     .venv/bin/pip install atheris
     .venv/bin/python -m tests.ingress.fuzz -runs=1000000
 
-Bytes that break a promise are written to a file `crash-...`; the same command with that file
-instead of `-runs` tries them again.
+A failing input is written to a file `crash-...`. To replay it, pass that file instead of `-runs`.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from tests.ingress.test_framing import ACCEPTED, NEXT, REFUSED
 
 
 def try_out(data: bytes) -> None:
-    """Take where to cut from the first two bytes, and what a client says from the others."""
+    """Use the first two bytes as the split position and the rest as client input."""
     check(data[2:], [int.from_bytes(data[:2], "big")])
 
 

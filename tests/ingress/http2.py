@@ -1,4 +1,4 @@
-"""A client that speaks HTTP/2 as the library h2 does."""
+"""An HTTP/2 test client built on the h2 library."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.ingress.rig import PATIENCE_S
 
 @dataclass
 class Answer:
-    """What came on one stream."""
+    """The response on one stream."""
 
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
@@ -42,7 +42,7 @@ class Http2:
     def begin(
         self, path: str, *fields: tuple[str, str], host: str = "x", has_body: bool = False
     ) -> int:
-        """Open a stream, and send nothing yet."""
+        """Open a stream without flushing."""
         stream = self.connection.get_next_available_stream_id()
         method = "POST" if has_body else "GET"
         pseudo = [(":method", method), (":scheme", "http"), (":authority", host), (":path", path)]
@@ -54,7 +54,7 @@ class Http2:
         self, path: str, *fields: tuple[str, str], body: bytes | None = None, host: str = "x",
         trailers: tuple[tuple[str, str], ...] = (),
     ) -> int:  # fmt: skip
-        """Send a request whose body fits in a window; return its stream."""
+        """Send a request and return its stream id."""
         stream = self.begin(path, *fields, host=host, has_body=body is not None)
         if body is not None:
             for at in range(0, len(body), 16384):
@@ -71,14 +71,14 @@ class Http2:
         return stream
 
     def answer(self, stream: int) -> Answer:
-        """Return what comes on a stream once it has ended."""
+        """Wait for a stream to end and return its response."""
         answer = self.answers[stream]
         while not answer.is_whole and not self.is_over:
             self.read()
         return answer
 
     def farewell(self) -> int | None:
-        """Return the code of the GOAWAY that ends the connection; None when it ends without."""
+        """Return the GOAWAY error code, or None if the connection closes without one."""
         while data := self.sock.recv(65536):
             for event in self.connection.receive_data(data):
                 if isinstance(event, h2.events.ConnectionTerminated):

@@ -1,4 +1,4 @@
-"""What must hold for any bytes that a client sends, without a socket: fast enough for millions."""
+"""Parser invariants for arbitrary client input. No sockets, so they are fast enough to fuzz."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarmpy.ingress.http1.request_parser import Inbound
 
 @dataclass
 class Sent:
-    """One request as a task gets it."""
+    """A request as it is sent upstream."""
 
     method: bytes
     target: bytes
@@ -25,9 +25,7 @@ class Sent:
 
 
 def read(data: bytes, cuts: Sequence[int] = ()) -> tuple[list[Sent], bool]:
-    """Return the requests that a client's bytes hold when they come in pieces, and whether what
-    follows them is refused.
-    """
+    """Parse input that is split at `cuts`. Return the requests and whether the rest is rejected."""
     inbound = Inbound(Forwarded("192.0.2.9", 5000, 80, is_tls=False))
     found: list[Sent] = []
     places = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
@@ -53,19 +51,19 @@ def read(data: bytes, cuts: Sequence[int] = ()) -> tuple[list[Sent], bool]:
 
 
 def check(data: bytes, cuts: Sequence[int]) -> None:
-    """Raise AssertionError if requests depend on how they came, or a task would see others."""
+    """Assert that parsing does not depend on the splits, and that h11 agrees with the result."""
     (whole, is_refused), (cut, is_cut_refused) = read(data), read(data, cuts)
     assert is_refused == is_cut_refused
     if not is_refused:
         assert whole == cut
     for sent in whole:
-        if sent.is_whole and sent.target.isascii():  # h11 takes no other
+        if sent.is_whole and sent.target.isascii():  # h11 only accepts ASCII
             assert _as_another_reads(sent.data) == (sent.method, sent.target, b"")
 
 
 @lru_cache
 def _as_another_reads(data: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return a request's method and target, and what comes after it."""
+    """Return the method, the target and the trailing bytes according to h11."""
     connection = h11.Connection(h11.SERVER)
     connection.receive_data(data)
     request = connection.next_event()

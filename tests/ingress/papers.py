@@ -1,4 +1,4 @@
-"""Certificates for hosts of the tests."""
+"""TLS certificates for tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarmpy.pb.http_pb2 import ServerCertificate
 
 @cache
 def certificate(*hosts: str, tls_alpn_token: str = "") -> ServerCertificate:
-    """Return one that its own key signed."""
+    """Return a self-signed certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, hosts[0])])
     today = dt.datetime.now(dt.UTC)
@@ -46,7 +46,7 @@ def certificate(*hosts: str, tls_alpn_token: str = "") -> ServerCertificate:
 
 
 def credulous() -> ssl.SSLContext:
-    """Return a client's context that takes every certificate."""
+    """Return a client context that accepts any certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""Other people's proxies between the router and a task: each reads requests in its own way."""
+"""Third-party proxies to run between the router and an upstream, each with its own parser."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ PROXIES: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "haproxy": (HAPROXY, ("-db", "-f", "{at}/config")),
     "caddy": (CADDY, ("run", "--adapter", "caddyfile", "--config", "{at}/config")),
 }
-"""Program -> its configuration, and what it is started with."""
+"""The configuration template and arguments of each program."""
 
 
 def is_installed(program: str) -> bool:
@@ -70,7 +70,7 @@ def is_installed(program: str) -> bool:
 
 @contextlib.contextmanager
 def proxy(program: str, at: Path, task: int) -> Iterator[int]:
-    """Run one in a directory, in front of the task at a port; give its own port."""
+    """Run a proxy in a directory, in front of the upstream port `task`. Yield its port."""
     config, argv = PROXIES[program]
     port = free_port()
     (at / "config").write_text(config.format(at=at, port=port, task=task))

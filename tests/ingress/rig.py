@@ -1,4 +1,4 @@
-"""One worker in a thread of the test: its sockets are real, nothing else must be started."""
+"""Runs a worker in a thread of the test process, with real sockets."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from swarmpy.pb.http_pb2 import (
 )
 
 PATIENCE_S = 10.0
-NEVER = 9  # nobody has the port "discard"
+NEVER = 9  # the discard port, where nothing listens
 LAST = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 
@@ -39,9 +39,7 @@ def table(
     version: int = 1,
     mirror: tuple[int, int] | None = None,
 ) -> IngressTable:
-    """Return one with a single route, to tasks at these ports of this machine; `mirror` is
-    the port and the percent of one more.
-    """
+    """Return a table with one route to these local ports. `mirror` is a port and a percentage."""
     upstreams = [Upstream(id=str(port), host="127.0.0.1", port=port) for port in ports]
     route = HttpRoute(
         id="r", name="r", matches=[match or HttpMatch()], filters=filters,
@@ -56,11 +54,11 @@ def table(
 
 
 class Planted(Exception):
-    """The one bug that a router in a test may outlive."""
+    """An injected bug, the only exception that a worker under test may survive."""
 
 
 class Rig:
-    """A router and ways to speak to it."""
+    """A worker and helpers to connect to it."""
 
     def __init__(self, first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> None:
         self.planted_met = 0
@@ -92,7 +90,7 @@ class Rig:
         return sock
 
     def say(self, *pieces: bytes, port: int | None = None) -> bytes:
-        """Send pieces, each in a packet of its own; return everything until the router closes."""
+        """Send each piece in its own packet. Return all output until the router closes."""
         with self.connect(port) as sock:
             for piece in pieces:
                 sock.sendall(piece)
@@ -102,7 +100,7 @@ class Rig:
 
 
 def read_all(sock: socket.socket) -> bytes:
-    """Return what comes until the other side closes."""
+    """Read until the peer closes."""
     came = b""
     with contextlib.suppress(ConnectionResetError):
         while data := sock.recv(65536):
@@ -112,7 +110,7 @@ def read_all(sock: socket.socket) -> bytes:
 
 @contextlib.contextmanager
 def rig(first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> Iterator[Rig]:
-    """Run a worker for the length of a block."""
+    """Run a worker for the duration of the block."""
     running = Rig(first, certificates)
     thread = threading.Thread(target=running.loop.run, daemon=True)
     thread.start()

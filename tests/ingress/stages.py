@@ -1,4 +1,4 @@
-"""Nodes for the conformance suite of ingress routers: what stands before and behind each."""
+"""Fake and real environments for the ingress conformance suite."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def pretended() -> AsyncIterator[Pretended]:
 
 
 class Real:
-    """A router with one worker, on a free port of this machine."""
+    """A router with one worker, on a free local port."""
 
     def __init__(self, tasks: Mapping[str, Upstream]) -> None:
         self.port = free_port()
@@ -84,7 +84,7 @@ async def real() -> AsyncIterator[Real]:
 
 
 def workers(daemon_pid: int | None = None) -> list[psutil.Process]:
-    """Return those that a daemon, or else this process, has started and that still run."""
+    """Return the running workers of a daemon, by default of this process."""
     found = []
     for one in psutil.Process(daemon_pid).children():
         with contextlib.suppress(psutil.Error):  # it has just ended

@@ -1,4 +1,4 @@
-"""Tasks behind a router: small servers that answer as their path says."""
+"""Minimal upstream servers that respond with their name."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from swarmpy.pb.http_pb2 import Upstream
 
 @contextlib.asynccontextmanager
 async def task(name: str) -> AsyncIterator[Upstream]:
-    """Run a server that answers every request with its name."""
+    """Run a server that responds to every request with its name."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
@@ -31,7 +31,7 @@ async def task(name: str) -> AsyncIterator[Upstream]:
 
 
 def free_port() -> int:
-    """Return a port that nobody has, for a moment at least."""
+    """Return a port that is currently unused."""
     with socket.socket() as sock:
         sock.bind(("127.0.0.1", 0))
         port: int = sock.getsockname()[1]

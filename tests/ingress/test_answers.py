@@ -1,4 +1,4 @@
-"""Answers reach the client as the task meant them, and each side's connection serves again."""
+"""Responses reach the client intact, and connections are reused on both sides."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def last(path: str, *headers: str) -> bytes:
 
 
 def once(seen: Seen, sock: socket.socket) -> bool:
-    """Answer, then close what the router takes for open."""
+    """Respond, then close the connection that the router keeps in its pool."""
     echo(seen, sock)
     return False
 
@@ -95,13 +95,13 @@ def router(behind: Backend) -> Iterator[Rig]:
         ("/too-much", b"\r\n\r\nok"),
     ],
 )
-def test_an_answer_is_shown_as_it_came(path: str, answer: bytes, router: Rig) -> None:
+def test_response_is_forwarded_unchanged(path: str, answer: bytes, router: Rig) -> None:
     shown = router.say(last(path))
     assert answer in shown
     assert path != "/too-much" or shown.endswith(answer)
 
 
-def test_requests_sent_at_once_are_answered_in_order(router: Rig) -> None:
+def test_pipelined_requests_get_responses_in_order(router: Rig) -> None:
     paths = ["/none", "/chunked", "/early", "/close", "/hop", "/unchanged", "/nowhere"] * 20
     shown = router.say(*(get(path) for path in paths), last("/"))
     assert shown.count(b"HTTP/1.1 204") == 20
@@ -111,7 +111,7 @@ def test_requests_sent_at_once_are_answered_in_order(router: Rig) -> None:
     assert router.say(everything) == shown
 
 
-def test_many_answers_of_the_routers_own_need_no_stack(router: Rig) -> None:
+def test_many_local_replies_do_not_recurse(router: Rig) -> None:
     request = b"GET / HTTP/1.1\r\nHost: y\r\n\r\n"
     shown = router.say(
         request * 1000 + request.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
@@ -119,14 +119,14 @@ def test_many_answers_of_the_routers_own_need_no_stack(router: Rig) -> None:
     assert shown.count(b"HTTP/1.1 404 Not Found") == 1001
 
 
-def test_a_long_answer_waits_for_a_slow_client(router: Rig) -> None:
+def test_large_response_waits_for_a_slow_client(router: Rig) -> None:
     with router.connect() as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
         sock.sendall(last("/big"))
         assert read_all(sock).endswith(b"\r\n\r\n" + BIG)
 
 
-def test_a_long_request_arrives_whole(router: Rig) -> None:
+def test_large_request_arrives_intact(router: Rig) -> None:
     head = last("/", f"Content-Length: {len(BIG)}").replace(b"GET", b"POST")
     assert router.say(head + BIG).endswith(b"\r\n\r\n" + BIG)
 
@@ -136,7 +136,7 @@ def test_head_has_no_body(router: Rig) -> None:
     assert shown.startswith(OK + b"Transfer-Encoding: chunked\r\n\r\nHTTP/1.1 204")
 
 
-def test_an_old_client_gets_what_it_understands(router: Rig) -> None:
+def test_http10_client_gets_a_compatible_response(router: Rig) -> None:
     assert router.say(get("/chunked", version="1.0")).endswith(b"Connection: close\r\n\r\nabc")
     assert b"103" not in router.say(get("/early", version="1.0"))
     kept = router.say(
@@ -146,7 +146,7 @@ def test_an_old_client_gets_what_it_understands(router: Rig) -> None:
     assert b"Connection: keep-alive" in kept
 
 
-def test_a_connection_that_was_closed_while_idle_costs_no_answer(router: Rig) -> None:
+def test_stale_pooled_connection_is_retried(router: Rig) -> None:
     for _ in range(20):
         assert router.say(get("/once"), last("/none")).count(b"HTTP/1.1 20") == 2
 
@@ -163,13 +163,13 @@ def test_an_upgraded_connection_is_a_tunnel(router: Rig, behind: Backend) -> Non
     assert behind.seen[-1].header("upgrade") == ["x"]
 
 
-def test_a_tunnel_that_nobody_asked_for_is_none(router: Rig) -> None:
+def test_unrequested_upgrade_is_rejected(router: Rig) -> None:
     assert router.say(last("/tunnel")).startswith(b"HTTP/1.1 502 Bad Gateway")
     h2c = last("/", "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMA")
     assert router.say(h2c).startswith(OK)
 
 
-def test_a_task_sees_who_asked_and_nobody_else_can_say_it(router: Rig, behind: Backend) -> None:
+def test_forwarding_headers_are_set_and_cannot_be_forged(router: Rig, behind: Backend) -> None:
     forged = [
         "Forwarded: for=6.6.6.6",
         "X-Real-IP: 6.6.6.6",
@@ -193,14 +193,14 @@ def test_a_task_sees_who_asked_and_nobody_else_can_say_it(router: Rig, behind: B
     }
 
 
-def test_what_no_task_answers_names_the_request(router: Rig) -> None:
+def test_local_reply_includes_the_request_id(router: Rig) -> None:
     shown = router.say(b"GET / HTTP/1.1\r\nHost: y\r\nConnection: close\r\n\r\n")
     assert shown.startswith(b"HTTP/1.1 404 Not Found\r\n")
     name = shown.partition(b"X-Request-Id: ")[2].partition(b"\r\n")[0]
     assert shown.endswith(b"404 Not Found\nrequest " + name + b"\n")
 
 
-def test_a_task_that_dies_between_a_head_and_a_short_body_costs_no_request() -> None:
+def test_upstream_failure_between_head_and_small_body_is_retried() -> None:
     bodies = [b"whole", b""]
 
     def dying(_seen: Seen, sock: socket.socket) -> bool:

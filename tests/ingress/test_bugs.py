@@ -1,4 +1,4 @@
-"""A bug of the router's own costs the connection that meets it, and no other."""
+"""An exception in the router only affects the connection that triggered it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OK = b"HTTP/1.1 200"
 
 
 def plant(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int = 0) -> None:
-    """Let a method raise once, when it has been called so often."""
+    """Make a method raise once, after a given number of calls."""
     sound, calls = getattr(owner, name), []
 
     def buggy(*arguments: Any, **named: Any) -> Any:
@@ -34,7 +34,7 @@ def plant(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, *, after: int
 
 
 @pytest.mark.parametrize("pipelined", [0, 1])
-def test_others_get_their_answers(monkeypatch: pytest.MonkeyPatch, pipelined: int) -> None:
+def test_other_clients_are_unaffected(monkeypatch: pytest.MonkeyPatch, pipelined: int) -> None:
     asked, may_answer = threading.Event(), threading.Event()
 
     def slow(seen: Seen, sock: socket.socket) -> bool:
@@ -56,14 +56,14 @@ def test_others_get_their_answers(monkeypatch: pytest.MonkeyPatch, pipelined: in
         assert router.planted_met == 1
 
 
-def test_a_request_whose_answer_meets_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_crash_while_reading_a_response_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     with backend() as one, backend() as other, rig(table(one.port, other.port)) as router:
         plant(monkeypatch, Upstream, "head")
         assert router.say(LAST).startswith(OK)
         assert router.planted_met == 1
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")  # a socket that nobody has yet closes itself
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # an unowned socket is closed by the GC
 @pytest.mark.parametrize(
     ("owner", "name"), [(Door, "welcome"), (Client, "send"), (Client, "on_deadline")]
 )

@@ -1,6 +1,6 @@
-"""Clients and tasks that do anything at any moment: the worker lives, and nothing of them stays.
+"""Under random client and upstream behaviour, the worker survives and leaks nothing.
 
-All happens in one thread, turn by turn, from a seed; time leaps, so that deadlines pass.
+The test is single-threaded and seeded. The clock jumps forward so that timeouts expire.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ ANSWERS = (
 
 
 class Speaker:
-    """One end of a connection of HTTP/1.1."""
+    """One end of an HTTP/1.1 connection."""
 
     def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
         sock.setblocking(False)
@@ -65,7 +65,7 @@ class Speaker:
 
 
 class Framer(Speaker):
-    """One of HTTP/2."""
+    """One end of an HTTP/2 connection."""
 
     def __init__(self, sock: socket.socket, rng: random.Random, *, asks: bool) -> None:
         super().__init__(sock, rng, asks=asks)
@@ -88,7 +88,7 @@ class Framer(Speaker):
             h2.close_connection: 0.1,
             lambda: self.sock.send(rng.randbytes(20)): 0.1,
         }
-        with contextlib.suppress(H2Error, KeyError):  # not in this state of the stream
+        with contextlib.suppress(H2Error, KeyError):  # invalid in the stream's current state
             rng.choices([*deeds], [*deeds.values()])[0]()
         self.sock.send(h2.data_to_send())
 
@@ -103,7 +103,7 @@ class Framer(Speaker):
 
 
 class Chaos:
-    """A worker, two tasks, and whoever is connected."""
+    """A worker, two upstreams and their connections."""
 
     def __init__(self, seed: int) -> None:
         self.rng = rng = random.Random(seed)
@@ -159,7 +159,7 @@ class Chaos:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_when_all_have_fallen_silent_nothing_of_them_stays(seed: int) -> None:
+def test_nothing_leaks_once_all_peers_are_idle(seed: int) -> None:
     with contextlib.closing(Chaos(seed)) as chaos:
         before = chaos.rig.loop.handlers()
         for _ in range(STEPS):

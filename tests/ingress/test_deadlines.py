@@ -1,4 +1,4 @@
-"""Nobody holds a place by being slow, and nobody else notices who tries."""
+"""Timeouts release the resources of slow peers without affecting other clients."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.ingress.rig import LAST, PATIENCE_S, read_all, rig, table
 
 DROPS = 20
 shortened = pytest.mark.interpreted
-"""Machine code has the real times within."""
+"""Compiled modules inline the timeouts, so tests cannot shorten them."""
 
 
 @shortened
-def test_who_sends_a_request_bit_by_bit_is_sent_away_while_others_are_served(
+def test_slow_request_times_out_while_others_are_served(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(from_client, "HEAD_S", 0.5)
@@ -41,7 +41,7 @@ def test_who_sends_a_request_bit_by_bit_is_sent_away_while_others_are_served(
         assert told <= {b"HTTP/1.1 408", b""}, "who said nothing yet is told nothing"
 
 
-def test_a_task_that_does_not_answer_is_waited_for_no_longer_than_its_route_says() -> None:
+def test_route_timeout_limits_the_wait_for_a_response() -> None:
     def silent(_seen: Seen, sock: socket.socket) -> bool:
         sock.recv(1)
         return False
@@ -53,7 +53,7 @@ def test_a_task_that_does_not_answer_is_waited_for_no_longer_than_its_route_says
 
 
 @shortened
-def test_a_connection_that_nobody_uses_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(from_client, "IDLE_S", 0.2)
     monkeypatch.setattr(to_task, "IDLE_S", 0.2)
     with backend() as task, rig(table(task.port)) as router:
@@ -66,7 +66,7 @@ def test_a_connection_that_nobody_uses_is_closed(monkeypatch: pytest.MonkeyPatch
 
 
 @shortened
-def test_who_waited_for_room_may_then_take_its_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_queue_timeout_ends_once_the_request_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(from_client, "ROOM_S", 1.0)
     begun, may_end = threading.Semaphore(0), threading.Semaphore(0)
 
@@ -93,13 +93,13 @@ def test_who_waited_for_room_may_then_take_its_time(monkeypatch: pytest.MonkeyPa
 
 
 def drip(sock: socket.socket) -> None:
-    """Send for longer than any shortened deadline, and never pause for as long."""
+    """Send for longer than any shortened timeout, with pauses shorter than the timeout."""
     for _ in range(DROPS):
         time.sleep(0.1)
         sock.sendall(b"x")
 
 
-def test_a_request_may_take_longer_to_come_than_its_task_may_to_answer() -> None:
+def test_upload_may_take_longer_than_the_response_timeout() -> None:
     with (
         backend() as task,
         rig(table(task.port, policy=BackendPolicy(timeout_s=1))) as router,
@@ -110,7 +110,7 @@ def test_a_request_may_take_longer_to_come_than_its_task_may_to_answer() -> None
         assert read_all(sock).endswith(b"x" * DROPS)
 
 
-def test_a_client_that_stalls_is_not_held_against_its_task() -> None:
+def test_stalled_client_is_not_an_upstream_failure() -> None:
     with backend() as task, rig(table(task.port, policy=BackendPolicy(timeout_s=0.2))) as router:
         assert router.say(LAST[:-2] + b"Content-Length: 9\r\n\r\nx").startswith(b"HTTP/1.1 408")
         assert not router.router.site.upstreams[str(task.port)].failures
@@ -118,7 +118,7 @@ def test_a_client_that_stalls_is_not_held_against_its_task() -> None:
 
 @shortened
 @pytest.mark.parametrize("status", [b"200 OK", b"101 Switching Protocols"])
-def test_events_and_tunnels_last_for_as_long_as_something_is_said(
+def test_event_streams_and_tunnels_stay_open_while_active(
     status: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(to_task, "QUIET_S", 1.0)
@@ -134,7 +134,7 @@ def test_events_and_tunnels_last_for_as_long_as_something_is_said(
 
 
 @shortened
-def test_a_stream_whose_client_takes_nothing_frees_its_task(
+def test_stalled_stream_releases_its_upstream(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(downstream, "STALL_S", 0.2)

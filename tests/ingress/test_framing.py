@@ -1,8 +1,8 @@
-"""Where a request ends is never in doubt: what two servers could read in two ways is refused.
+"""Requests with ambiguous framing are rejected, which prevents request smuggling.
 
-Each case is sent with another request behind it. Either the first is refused and the second never
-arrives, or both arrive as they were meant: nothing of one is ever part of the other. That holds for
-tasks that read requests as h11 does, and as nginx, HAProxy and Caddy do.
+Each case is followed by a second request. Either the first is rejected and the second never
+arrives, or both arrive intact and separate. This is checked against the parsers of h11, nginx,
+HAProxy and Caddy.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def behind() -> Iterator[Backend]:
 def router(
     behind: Backend, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Rig]:
-    """Give a router whose requests are read by one of these, on their way to `behind` or there."""
+    """Yield a router whose requests go to the upstream directly or through another proxy."""
     if request.param == "h11":
         with rig(table(behind.port)) as running:
             yield running
@@ -111,7 +111,7 @@ REFUSED = {
     "two spaces": post(HOST, LENGTH, first=b"POST  /first HTTP/1.1"),
     "a tunnel": post(b"Host: x:1", first=b"CONNECT x:1 HTTP/1.1"),
     "trace": post(HOST, LENGTH, first=b"TRACE /first HTTP/1.1"),
-    "an expectation that nobody meets": post(HOST, LENGTH, b"Expect: the best"),
+    "an unsupported expectation": post(HOST, LENGTH, b"Expect: the best"),
     "a size with 0x": post(HOST, CHUNKED, body=b"0x5\r\nhello\r\n0\r\n\r\n"),
     "a size with a sign": post(HOST, CHUNKED, body=b"+5\r\nhello\r\n0\r\n\r\n"),
     "a size with a space": post(HOST, CHUNKED, body=b"5 \r\nhello\r\n0\r\n\r\n"),
@@ -140,9 +140,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("request_", REFUSED.values(), ids=REFUSED.keys())
-def test_what_could_be_read_in_two_ways_is_refused(
-    request_: bytes, router: Rig, behind: Backend
-) -> None:
+def test_ambiguous_request_is_rejected(request_: bytes, router: Rig, behind: Backend) -> None:
     answer = router.say(request_ + NEXT)
     assert answer[:10] == b"HTTP/1.1 4" or answer.startswith(b"HTTP/1.1 501"), answer
     assert answer.count(b"HTTP/1.1 ") == 1
@@ -204,7 +202,7 @@ ACCEPTED = {
 
 
 @pytest.mark.parametrize(("request_", "body"), ACCEPTED.values(), ids=ACCEPTED.keys())
-def test_what_is_clear_arrives_as_it_was_meant(
+def test_valid_request_arrives_intact(
     request_: bytes, body: bytes, router: Rig, behind: Backend
 ) -> None:
     answer = router.say(request_ + NEXT)
@@ -214,7 +212,7 @@ def test_what_is_clear_arrives_as_it_was_meant(
 
 
 @pytest.mark.parametrize("name", ["a length", "many chunks", "a trailer"])
-def test_a_request_may_come_in_any_two_pieces(name: str, router: Rig, behind: Backend) -> None:
+def test_request_may_be_split_at_any_byte(name: str, router: Rig, behind: Backend) -> None:
     request_, body = ACCEPTED[name]
     whole = request_ + NEXT
     for cut in range(1, len(whole)):

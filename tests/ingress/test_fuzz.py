@@ -1,4 +1,4 @@
-"""Whatever a client or a task sends, a worker goes on, and requests never mix.
+"""For any client or upstream input, the worker survives and keeps requests separate.
 
 This tries a few thousand inputs; `fuzz.py` tries millions.
 """
@@ -34,7 +34,7 @@ TRAFFIC = st.lists(LINES | BYTES, min_size=1, max_size=4).map(b"\r\n\r\n".join)
 
 @settings(max_examples=1000, deadline=None)
 @given(TRAFFIC, st.lists(st.integers(0, 10_000), max_size=5))
-def test_a_client_means_the_same_in_whatever_pieces_it_speaks(data: bytes, cuts: list[int]) -> None:
+def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[int]) -> None:
     check(data, cuts)
 
 
@@ -43,7 +43,7 @@ def test_a_client_means_the_same_in_whatever_pieces_it_speaks(data: bytes, cuts:
     lines=st.lists(PIECES | st.binary(max_size=9), max_size=12).map(b"\r\n".join),
     has_body=st.booleans(),
 )
-def test_an_answer_is_read_or_refused(lines: bytes, *, has_body: bool) -> None:
+def test_response_is_parsed_or_rejected(lines: bytes, *, has_body: bool) -> None:
     head = b"HTTP/1.1 200 OK\r\n" + lines + b"\r\n"
     try:
         answer = read_answer(head, has_body=has_body)
@@ -68,7 +68,7 @@ def router(behind: Backend) -> Iterator[Rig]:
     max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )
 @given(TRAFFIC)
-def test_a_task_understands_all_that_comes_through(
+def test_upstream_can_parse_every_forwarded_request(
     router: Rig, behind: Backend, data: bytes
 ) -> None:
     behind.wrong.clear()

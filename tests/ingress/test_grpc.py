@@ -1,4 +1,4 @@
-"""gRPC goes through the router whole: calls, streams both ways, and how they ended."""
+"""gRPC calls, bidirectional streams and statuses pass through the router."""
 
 from __future__ import annotations
 
@@ -55,14 +55,14 @@ def channel() -> Iterator[grpc.Channel]:
 
 
 @pytest.mark.parametrize("request_", [b"", b"abc", BIG], ids=["nothing", "a little", "much"])
-def test_a_call_is_answered(request_: bytes, channel: grpc.Channel) -> None:
+def test_unary_call(request_: bytes, channel: grpc.Channel) -> None:
     assert (
         channel.unary_unary("/test.Test/Reverse", plain, plain)(request_, timeout=10)
         == request_[::-1]
     )
 
 
-def test_a_refusal_comes_with_its_words_and_trailers(channel: grpc.Channel) -> None:
+def test_error_keeps_its_details_and_trailers(channel: grpc.Channel) -> None:
     with pytest.raises(grpc.RpcError) as caught:
         channel.unary_unary("/test.Test/Refuse", plain, plain)(b"abc", timeout=10)
     assert caught.value.code() == grpc.StatusCode.FAILED_PRECONDITION
@@ -71,7 +71,7 @@ def test_a_refusal_comes_with_its_words_and_trailers(channel: grpc.Channel) -> N
     assert [str(one.value) for one in trailers if one.key == "why"] == ["closed"]
 
 
-def test_a_stream_answers_while_it_is_asked(channel: grpc.Channel) -> None:
+def test_bidirectional_stream(channel: grpc.Channel) -> None:
     heard: queue.Queue[bytes] = queue.Queue()
 
     def asks() -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""Whatever one client does, the worker goes on, and keeps no more for it than for others."""
+"""A malicious client cannot crash the worker or make it buffer without limit."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from tests.ingress.papers import certificate, credulous
 from tests.ingress.rig import LAST, Rig, read_all, rig, table
 
 NO_RECORD = b"\x17\x03\x03\x00\x20" + bytes(32)
-"""Looks like one of TLS, and no key opens it."""
+"""Looks like a TLS record but cannot be decrypted."""
 LONG_BYTES = 3_000_000
 
 
 @pytest.fixture
 def router() -> Iterator[Rig]:
-    """A worker that must still answer when the test is over."""
+    """A worker that must still respond after the test."""
     with (
         backend({"/long": sends(ANSWER % (LONG_BYTES, bytes(LONG_BYTES)))}) as task,
         rig(table(task.port, match=HttpMatch(hosts=["x"])), [certificate("x")]) as running,
@@ -54,7 +54,7 @@ def asks_and_says_farewell(tls: ssl.SSLObject) -> None:
 
 
 @pytest.mark.parametrize("first", [lambda _: None, says_farewell, asks_and_says_farewell])
-def test_noise_in_the_packet_that_ends_a_handshake_ends_that_connection(
+def test_garbage_after_the_handshake_closes_only_that_connection(
     first: Callable[[ssl.SSLObject], None], router: Rig
 ) -> None:
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -72,7 +72,7 @@ def test_noise_in_the_packet_that_ends_a_handshake_ends_that_connection(
 
 
 @pytest.mark.parametrize("host", [b"x", b"nobody"])
-def test_who_asks_and_asks_and_never_reads_is_not_read_either(host: bytes, router: Rig) -> None:
+def test_client_that_never_reads_gets_backpressure(host: bytes, router: Rig) -> None:
     many = b"GET / HTTP/1.1\r\nHost: %b\r\n\r\n" % host * 2_000_000
     with router.connect() as sock:
         sock.settimeout(3)
@@ -82,7 +82,7 @@ def test_who_asks_and_asks_and_never_reads_is_not_read_either(host: bytes, route
         assert len(kept) < 256 << 10
 
 
-def test_a_flood_of_resets_is_told_to_go_away(router: Rig) -> None:
+def test_reset_flood_gets_goaway(router: Rig) -> None:
     with router.connect() as sock:
         client = Http2(sock)
         for _ in range(1500):
@@ -91,14 +91,14 @@ def test_a_flood_of_resets_is_told_to_go_away(router: Rig) -> None:
         assert client.farewell() in {ErrorCodes.INTERNAL_ERROR, ErrorCodes.ENHANCE_YOUR_CALM}
 
 
-def test_a_head_that_never_ends_is_told_to_go_away(router: Rig) -> None:
+def test_continuation_flood_gets_goaway(router: Rig) -> None:
     with router.connect() as sock:
         client = Http2(sock)
         sock.sendall(HeadersFrame(1).serialize() + ContinuationFrame(1).serialize() * 1000)
         assert client.farewell() == ErrorCodes.ENHANCE_YOUR_CALM
 
 
-def test_a_stream_may_be_reset_while_its_answer_waits_for_the_client(router: Rig) -> None:
+def test_stream_can_be_reset_while_its_response_is_blocked(router: Rig) -> None:
     with router.connect() as sock:
         client = Http2(sock)
         for _ in range(5):
@@ -109,7 +109,7 @@ def test_a_stream_may_be_reset_while_its_answer_waits_for_the_client(router: Rig
         assert len(client.answer(client.ask("/long")).body) == LONG_BYTES
 
 
-def test_bodies_may_come_while_their_requests_wait_and_be_given_up() -> None:
+def test_queued_requests_can_receive_bodies_and_be_cancelled() -> None:
     may_end = threading.Event()
 
     def slow(seen: Seen, sock: socket.socket) -> bool:
@@ -127,7 +127,8 @@ def test_bodies_may_come_while_their_requests_wait_and_be_given_up() -> None:
         for _ in range(30):  # more than the connection's window
             client.connection.reset_stream(client.ask("/", body=body))
         waiting = client.ask("/", body=body)
-        client.answer(client.ask("/", host="no host"))  # so all before it has been read
+        # ensures that all earlier frames were processed
+        client.answer(client.ask("/", host="no host"))
         may_end.set()
         assert client.answer(waiting).body == body
 
@@ -135,7 +136,7 @@ def test_bodies_may_come_while_their_requests_wait_and_be_given_up() -> None:
 @pytest.mark.parametrize(
     "line", [b"no colon", b"a b: c", b"a: \0", b": a", b"te: gzip", b"a: " + b"b" * 60_000], ids=len
 )
-def test_an_answer_that_http2_has_no_words_for_ends_its_stream(line: bytes) -> None:
+def test_response_that_is_invalid_in_http2_ends_its_stream(line: bytes) -> None:
     odd = sends(b"HTTP/1.1 200 OK\r\n%b\r\nContent-Length: 1\r\n\r\nx" % line)
     with backend({"/": odd}) as task, rig(table(task.port)) as router, router.connect() as sock:
         client = Http2(sock)
@@ -145,14 +146,14 @@ def test_an_answer_that_http2_has_no_words_for_ends_its_stream(line: bytes) -> N
 
 
 @pytest.mark.parametrize("password", [b"\0", b"\xff\xfe", b"x" * 73, b"x" * 5000], ids=len)
-def test_a_password_that_cannot_be_checked_is_wrong(password: bytes) -> None:
+def test_unhashable_password_is_rejected(password: bytes) -> None:
     guard = HttpFilter(basic_auth=BasicAuth(users=HTPASSWD))
     with backend() as task, rig(table(task.port, filters=[guard])) as router:
         line = b"Authorization: Basic %b\r\n\r\n" % base64.b64encode(b"ada:" + password)
         assert router.say(LAST[:-2] + line).startswith(b"HTTP/1.1 401")
 
 
-def test_patterns_hold_for_any_bytes_and_groups_that_are_not_there_are_empty() -> None:
+def test_patterns_match_any_bytes_and_missing_groups_are_empty() -> None:
     match = HttpMatch(path="/admin.*", path_match=PATH_MATCH_REGEX)
     away = HttpFilter(redirect=Redirect(regex="^http://x/(.*)", replacement="/${1}0$5"))
     with rig(table(match=match, filters=[away])) as router:

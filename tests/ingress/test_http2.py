@@ -1,4 +1,4 @@
-"""Clients of HTTP/2 get the same answers from the same tasks."""
+"""HTTP/2 clients get the same responses as HTTP/1.1 clients."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def client(request: pytest.FixtureRequest, router: Rig) -> Iterator[Http2]:
         ("/big", "200", BIG, {}),
     ],
 )
-def test_an_answer_is_shown_as_it_was_meant(
+def test_response_is_translated(
     path: str, status: str, body: bytes, trailers: dict[str, str], client: Http2
 ) -> None:
     answer = client.answer(client.ask(path))
@@ -80,18 +80,20 @@ def test_a_body_arrives_with_and_without_a_length(client: Http2, behind: Backend
     assert [seen.body for seen in behind.seen[-2:]] == [body, body]
 
 
-def test_many_streams_are_answered_side_by_side(client: Http2) -> None:
+def test_streams_are_served_concurrently(client: Http2) -> None:
     streams = [client.ask(path) for path in ["/chunked", "/none", "/", "/elsewhere"] * 25]
     statuses = [client.answer(stream).headers[":status"] for stream in streams]
     assert statuses == ["200", "204", "200", "200"] * 25
 
 
-def test_an_answer_that_is_cut_is_reset(client: Http2) -> None:
+def test_truncated_response_resets_the_stream(client: Http2) -> None:
     assert client.answer(client.ask("/cut")).reset is not None
     assert client.answer(client.ask("/none")).headers[":status"] == "204"
 
 
-def test_a_task_sees_one_cookie_and_who_asked(client: Http2, behind: Backend) -> None:
+def test_upstream_gets_one_cookie_header_and_the_client_address(
+    client: Http2, behind: Backend
+) -> None:
     client.answer(client.ask("/", ("cookie", "a=b"), ("cookie", "c=d"), ("x-real-ip", "6.6.6.6")))
     seen = behind.seen[-1]
     assert seen.header("cookie") == ["a=b; c=d"]
@@ -99,7 +101,7 @@ def test_a_task_sees_one_cookie_and_who_asked(client: Http2, behind: Backend) ->
     assert seen.header("x-real-ip") == ["127.0.0.1"]
 
 
-def test_what_no_route_wants_is_answered_by_the_router(client: Http2, router: Rig) -> None:
+def test_unmatched_request_gets_a_local_reply(client: Http2, router: Rig) -> None:
     answer = client.answer(client.ask("/", host="y"))
     assert answer.headers[":status"] in {"404", "421"}
     assert answer.headers["x-request-id"].encode() in answer.body
@@ -107,7 +109,7 @@ def test_what_no_route_wants_is_answered_by_the_router(client: Http2, router: Ri
     assert refused.headers[":status"] in {"404", "421"}
 
 
-def test_who_takes_a_request_back_at_once_harms_nobody(client: Http2) -> None:
+def test_immediate_reset_does_not_affect_other_requests(client: Http2) -> None:
     for host in ("x", "y", "a b"):
         client.connection.reset_stream(client.begin("/", host=host))
         client.flush()
@@ -127,7 +129,7 @@ def test_who_takes_a_request_back_at_once_harms_nobody(client: Http2) -> None:
         "nghttp -H :authority:x --data=- --expect-continue",
     ],
 )
-def test_clients_of_others_are_understood_however_they_frame(words: str, router: Rig) -> None:
+def test_third_party_clients_work_with_any_framing(words: str, router: Rig) -> None:
     argv = [*words.split(), f"https://127.0.0.1:{router.tls_port}/"]
     if not shutil.which(argv[0]):
         pytest.skip(f"needs {argv[0]}, which scripts/test installs")
@@ -154,11 +156,11 @@ FORBIDDEN = {
     "6.10 more of a head that has not begun": (frame(9, 1), "PROTOCOL"),
     "8.4 a push by the client": (frame(5, 1, bytes(4), 4), "PROTOCOL"),
 }
-"""By sections of RFC 9113."""
+"""Keyed by section of RFC 9113."""
 
 
 @pytest.mark.parametrize(("sent", "error"), FORBIDDEN.values(), ids=FORBIDDEN.keys())
-def test_what_is_forbidden_ends_the_connection_with_its_code(
+def test_protocol_violation_closes_the_connection_with_its_code(
     sent: bytes, error: str, client: Http2
 ) -> None:
     client.sock.sendall(sent)

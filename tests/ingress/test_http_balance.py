@@ -1,4 +1,4 @@
-"""Which task gets a request, and which is left alone for a while."""
+"""Load balancing, outlier detection and the retry budget."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def choice(
 
 
 def chosen(among: Choice[Standing], count: int = 1000, now: float = 0.0) -> Counter[str]:
-    """Let many clients ask, each once the one before has its answer."""
+    """Count the picks for sequential requests from many clients."""
     met: Counter[str] = Counter()
     for client in range(count):
         one = among.next(now, f"10.0.{client // 256}.{client % 256}", None)
@@ -41,14 +41,14 @@ def chosen(among: Choice[Standing], count: int = 1000, now: float = 0.0) -> Coun
 
 
 @pytest.mark.parametrize("balancing", ALL, ids=Balancing.Name)
-def test_equals_get_equal_shares(balancing: Balancing.ValueType) -> None:
+def test_equal_upstreams_get_equal_shares(balancing: Balancing.ValueType) -> None:
     met = chosen(choice(4, balancing))
     assert len(met) == 4
     assert max(met.values()) < 2 * min(met.values())
 
 
 @pytest.mark.parametrize("balancing", ALL, ids=Balancing.Name)
-def test_who_is_ejected_unhealthy_or_full_gets_nothing(balancing: Balancing.ValueType) -> None:
+def test_ejected_unhealthy_and_full_upstreams_are_skipped(balancing: Balancing.ValueType) -> None:
     among = choice(6, balancing, in_flight_max=2)
     among.upstreams[0].eject(now=0.0)
     among.upstreams[1].is_unhealthy = True
@@ -58,7 +58,7 @@ def test_who_is_ejected_unhealthy_or_full_gets_nothing(balancing: Balancing.Valu
 
 
 @pytest.mark.parametrize("balancing", ALL, ids=Balancing.Name)
-def test_when_nobody_is_well_all_are_asked_and_when_all_are_full_nobody(
+def test_panic_mode_uses_all_upstreams_except_full_ones(
     balancing: Balancing.ValueType,
 ) -> None:
     among = choice(3, balancing, in_flight_max=1)
@@ -71,7 +71,7 @@ def test_when_nobody_is_well_all_are_asked_and_when_all_are_full_nobody(
     assert choice(0, balancing).next(0.0, "10.0.0.1", None) is None
 
 
-def test_who_answers_late_gets_less_and_is_tried_again_later() -> None:
+def test_slow_upstream_gets_less_traffic_and_is_tried_again() -> None:
     among = choice(3)
     for one, took_s in zip(among.upstreams, (0.01, 0.01, 0.5), strict=True):
         one.answered(0.0, took_s, is_error=False)
@@ -80,7 +80,7 @@ def test_who_answers_late_gets_less_and_is_tried_again_later() -> None:
     assert "2" in chosen(among)
 
 
-def test_an_error_that_comes_fast_is_no_good_answer() -> None:
+def test_fast_errors_do_not_attract_traffic() -> None:
     good, bad = choice(2).upstreams
     good.answered(0.0, 0.1, is_error=False)
     bad.answered(0.0, 0.0001, is_error=True)
@@ -97,7 +97,7 @@ def test_a_client_keeps_its_task_when_another_leaves() -> None:
         assert one.id in {"4", other.id}
 
 
-def test_five_errors_or_three_refusals_in_a_row_are_enough() -> None:
+def test_five_errors_or_three_connect_failures_eject() -> None:
     one = Standing("a")
     assert [one.answered(0.0, 0.1, is_error=True) for _ in range(5)] == [False] * 4 + [True]
     other = Standing("b")
@@ -108,7 +108,7 @@ def test_five_errors_or_three_refusals_in_a_row_are_enough() -> None:
     assert not third.refused(0.0)
 
 
-def test_half_of_a_pool_stays_whatever_happens() -> None:
+def test_at_most_half_of_a_pool_is_ejected() -> None:
     among = choice(5)
     for one in among.upstreams:
         among.failed(one, now=0.0)

@@ -1,4 +1,4 @@
-"""The router outlives its workers, and ends when everybody has an answer."""
+"""The router survives worker failures and drains requests in flight."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def serving(stage: Real) -> None:
     assert (await stage.ask("shop.example", "/cart"))[0] == 200
 
 
-async def test_nobody_is_refused_while_a_worker_is_replaced() -> None:
+async def test_no_connection_is_refused_while_a_worker_is_replaced() -> None:
     async with real() as stage:
         await serving(stage)
         (killed,) = workers()
@@ -41,7 +41,7 @@ def limit_descriptors(worker: psutil.Process, count: int) -> None:
     subprocess.run(command, user=worker.uids().real, group=worker.gids().real, check=True)
 
 
-async def test_a_worker_without_descriptors_rests_and_goes_on_when_it_has_some() -> None:
+async def test_worker_pauses_accepting_while_out_of_descriptors() -> None:
     async with asyncio.timeout(20), real() as stage:
         await serving(stage)
         (worker,) = workers()
@@ -54,7 +54,7 @@ async def test_a_worker_without_descriptors_rests_and_goes_on_when_it_has_some()
         assert (await asking)[0] == 200
 
 
-async def test_a_port_of_every_address_answers_ipv4_and_ipv6() -> None:
+async def test_wildcard_address_serves_ipv4_and_ipv6() -> None:
     port = free_port()
     router = HttpRouter([Port(port)], SystemClock())
     await router.start()
@@ -69,7 +69,7 @@ async def test_a_port_of_every_address_answers_ipv4_and_ipv6() -> None:
     assert named == ["for=127.0.0.1", 'for="[::1]"']
 
 
-async def test_a_task_that_left_is_awaited_until_it_has_answered_who_asked_before() -> None:
+async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
     asked, may_answer = asyncio.Event(), asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -85,7 +85,7 @@ async def test_a_task_that_left_is_awaited_until_it_has_answered_who_asked_befor
         await stage.ingress.install(table(1, SHOP, [slow]))
         asking = asyncio.create_task(stage.ask("shop.example", "/cart"))
         await asked.wait()
-        await stage.ingress.answered()  # nobody has left yet
+        await stage.ingress.answered()  # no upstream has been removed yet
         await stage.ingress.install(table(2, SHOP, [stage.upstream("a")]))
         waiting = asyncio.create_task(stage.ingress.answered())
         assert (await stage.ask("shop.example", "/cart")) == (200, "a")

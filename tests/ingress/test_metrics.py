@@ -1,4 +1,4 @@
-"""What Prometheus is shown of a router, read as Prometheus reads it."""
+"""The router's metrics, scraped as Prometheus would."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.ingress.tasks import free_port
 
 
 def scrape(port: int) -> dict[tuple[str, ...], float]:
-    """Return what a port shows: (name, its labels' values by the order of their names) -> value."""
+    """Return the samples, keyed by metric name and label values in label name order."""
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
         text = answer.read().decode()
     return {

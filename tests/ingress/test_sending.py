@@ -1,4 +1,4 @@
-"""Which task gets a request, and what becomes of it when that one fails."""
+"""Upstream selection, retries, mirroring, queueing and body limits."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def says(name: bytes) -> dict[str, Answer]:
     return {"/": sends(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n" + name)}
 
 
-def test_a_task_that_refuses_is_passed_over() -> None:
+def test_refused_connection_is_retried_on_another_upstream() -> None:
     with backend() as good, rig(table(NEVER, good.port)) as router:
         answers = [router.say(LAST.replace(b"GET", b"POST"))[:15] for _ in range(20)]
         assert set(answers) == {b"HTTP/1.1 200 OK"}
@@ -31,7 +31,7 @@ def test_a_task_that_refuses_is_passed_over() -> None:
         assert 1 <= refused.failures <= 3, "then it is left alone"
 
 
-def test_a_request_that_was_seen_is_sent_again_only_if_that_changes_nothing() -> None:
+def test_delivered_request_is_retried_only_if_idempotent() -> None:
     def hangs_up(_seen: Seen, _sock: socket.socket) -> bool:
         return False
 
@@ -42,7 +42,7 @@ def test_a_request_that_was_seen_is_sent_again_only_if_that_changes_nothing() ->
         assert len(bad.seen) == 4
 
 
-def test_a_client_comes_back_to_its_task() -> None:
+def test_sticky_cookie_keeps_the_upstream() -> None:
     policy = BackendPolicy(sticky_cookie="at")
     with (
         backend(says(b"a")) as a,
@@ -71,7 +71,7 @@ def test_a_canary_gets_its_weight_and_no_more() -> None:
         assert met == {b"a": 180, b"b": 20}
 
 
-def test_a_mirror_gets_its_share_of_copies_and_keeps_nobody_waiting() -> None:
+def test_mirror_gets_its_share_without_delaying_responses() -> None:
     copies = threading.Semaphore(0)
 
     def never(_seen: Seen, sock: socket.socket) -> bool:
@@ -90,7 +90,7 @@ def test_a_mirror_gets_its_share_of_copies_and_keeps_nobody_waiting() -> None:
     assert sorted(shadow.seen, key=lambda one: one.body) == task.seen[3::4]
 
 
-def test_a_request_waits_while_every_task_has_its_fill() -> None:
+def test_request_is_queued_while_all_upstreams_are_full() -> None:
     begun, may_end = threading.Semaphore(0), threading.Semaphore(0)
 
     def slow(seen: Seen, sock: socket.socket) -> bool:
@@ -115,7 +115,7 @@ def test_a_request_waits_while_every_task_has_its_fill() -> None:
         assert len(task.seen) == 2
 
 
-def test_a_body_has_a_limit_whether_it_says_its_length_or_not() -> None:
+def test_body_limit_applies_with_and_without_content_length() -> None:
     head = b"POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
     with (
         backend() as task,
@@ -131,7 +131,7 @@ def test_a_body_has_a_limit_whether_it_says_its_length_or_not() -> None:
         )
 
 
-def test_a_route_without_tasks_says_when_to_come_again() -> None:
+def test_route_without_upstreams_sends_retry_after() -> None:
     pool = UpstreamPool(id="p")
     with rig(IngressTable(version=1, routes=table().routes, pools={pool.id: pool})) as router:
         answer = router.say(LAST)
@@ -139,7 +139,7 @@ def test_a_route_without_tasks_says_when_to_come_again() -> None:
     assert b"Retry-After: 1\r\n" in answer
 
 
-def test_a_proxy_says_who_asks_and_a_task_may_hear_it_so() -> None:
+def test_proxy_protocol_is_accepted_and_sent() -> None:
     heard: list[bytes] = []
 
     def listen(sock: socket.socket) -> None:

@@ -1,4 +1,4 @@
-"""How a worker follows a table while it serves."""
+"""A worker applies table updates while it serves."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.ingress.rig import rig, table
 GET = b"GET / HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
 
 
-def test_a_route_that_cannot_be_read_sends_away_whom_it_means_and_nobody_else() -> None:
+def test_invalid_route_only_affects_its_own_hosts() -> None:
     broken = HttpMatch(hosts=["a.example"], path="(", path_match=PATH_MATCH_REGEX)
     with backend({}) as task:
         good = table(task.port)
@@ -30,7 +30,7 @@ def test_a_route_that_cannot_be_read_sends_away_whom_it_means_and_nobody_else() 
     assert statuses == [b"503", b"200"]
 
 
-def test_a_task_is_known_for_as_long_as_any_pool_has_it() -> None:
+def test_upstream_is_kept_while_any_pool_contains_it() -> None:
     def pools(**tasks: str) -> IngressTable:
         return IngressTable(
             pools={

@@ -1,4 +1,4 @@
-"""Clients that speak TLS see the certificate of the host that they name."""
+"""TLS termination and certificate selection by SNI."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def connect(
     if version is not None:
         context.maximum_version = version
     sock = socket.create_connection(("127.0.0.1", router.tls_port), PATIENCE_S)
-    # An end that the router does not tell of is an error here.
+    # A close without close_notify is an error here.
     return context.wrap_socket(sock, server_hostname=host, suppress_ragged_eofs=False)
 
 
@@ -67,7 +67,7 @@ def test_a_client_sees_the_certificate_of_the_host_it_names(
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_requests_and_answers_go_through_tls(
+def test_requests_and_responses_pass_through_tls(
     version: ssl.TLSVersion, router: Rig, behind: Backend
 ) -> None:
     body = b"x" * 300_000
@@ -83,7 +83,7 @@ def test_requests_and_answers_go_through_tls(
     assert behind.seen[-1].header("x-forwarded-proto") == ["https"]
 
 
-def test_a_route_may_answer_with_tls_alone(behind: Backend) -> None:
+def test_route_can_be_https_only(behind: Backend) -> None:
     ask = b"GET / HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n"
     match = HttpMatch(hosts=["shop.example"], scheme="https")
     with rig(table(behind.port, match=match), [SHOP]) as router:
@@ -93,7 +93,7 @@ def test_a_route_may_answer_with_tls_alone(behind: Backend) -> None:
             assert read_all(sock).startswith(b"HTTP/1.1 200 ")
 
 
-def test_who_asks_for_a_host_that_no_route_names_is_misdirected(router: Rig) -> None:
+def test_unknown_host_gets_421(router: Rig) -> None:
     with connect(router, "shop.example") as sock:
         sock.sendall(b"GET / HTTP/1.1\r\nHost: elsewhere\r\nConnection: close\r\n\r\n")
         assert read_all(sock).startswith(b"HTTP/1.1 421 Misdirected Request")
@@ -106,7 +106,7 @@ def test_a_challenge_sees_its_own_certificate_and_nothing_else(router: Rig) -> N
         assert read_all(sock) == b""
 
 
-def test_what_is_no_tls_is_told_so_and_closed(router: Rig) -> None:
+def test_non_tls_input_gets_an_alert_and_is_closed(router: Rig) -> None:
     with socket.create_connection(("127.0.0.1", router.tls_port), PATIENCE_S) as sock:
         sock.sendall(b"GET / HTTP/1.1\r\nHost: shop.example\r\n\r\n")
         assert b"shop" not in read_all(sock)

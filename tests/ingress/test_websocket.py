@@ -1,4 +1,4 @@
-"""Clients and servers of WebSockets that others wrote, with the router between them."""
+"""Third-party WebSocket clients and servers work through the router."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def router() -> Iterator[Rig]:
 
 
 @pytest.mark.parametrize("scheme", ["ws", "wss"])
-def test_messages_come_back_whole_and_the_end_says_why(router: Rig, scheme: str) -> None:
+def test_messages_and_close_reason_pass_through(router: Rig, scheme: str) -> None:
     anybodys = ssl._create_unverified_context() if scheme == "wss" else None
     port = router.tls_port if anybodys else router.port
     with connect(f"{scheme}://127.0.0.1:{port}/chat", ssl=anybodys, max_size=None) as client:

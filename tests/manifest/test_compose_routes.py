@@ -208,7 +208,7 @@ services:
 """
 
 
-def test_a_middleware_may_be_defined_by_a_service_that_runs_already(tmp_path: Path) -> None:
+def test_middleware_may_be_defined_by_a_deployed_service(tmp_path: Path) -> None:
     path = tmp_path / "stack.yaml"
     routers = "traefik.http.routers.r"
     labels = f"{{{routers}.rule: Path(`/a`), {routers}.middlewares: secure@swarm}}"
@@ -245,7 +245,7 @@ def test_traefiks_labels_are_read_as_routes(load: Load) -> None:
 
 
 def routers(**labels: str) -> str:
-    """Return labels of a service that speak to Traefik of HTTP; `__` stands for a dot."""
+    """Return `traefik.http` labels; `__` stands for a dot."""
     found = [f"traefik.http.{name.replace('__', '.')}={value}" for name, value in labels.items()]
     return f"labels: {found}"
 
@@ -268,7 +268,7 @@ def test_a_router_for_http_may_send_clients_to_the_one_for_https(load: Load) -> 
     assert found == [("http", 1, False), ("https", 0, True)]
 
 
-def test_two_routers_for_the_same_are_one_route_with_the_tls_of_either(load: Load) -> None:
+def test_identical_routers_are_merged_and_keep_tls(load: Load) -> None:
     rule = "Host(`a.b`)"
     labels = routers(routers__a__rule=rule, routers__b__rule=rule, routers__b__tls="true")
     (route,) = load(services(web=labels)).spec.routes
@@ -294,7 +294,7 @@ def test_routers_choose_among_the_ports_of_a_service_and_among_services(load: Lo
     assert not spec.services[1].endpoint.ports
 
 
-def test_labels_of_traefiks_first_version_are_understood(load: Load) -> None:
+def test_traefik_version_1_labels(load: Load) -> None:
     labels = ["frontend.rule=Host:a.b,c.d;PathPrefixStrip:/x", "port=8080", "backend=old"]
     (route,) = load(services(web=f"labels: {[f'traefik.{one}' for one in labels]}")).spec.routes
     match = HttpMatch(hosts=["a.b", "c.d"], path="/x", path_match=PATH_MATCH_TEXT)

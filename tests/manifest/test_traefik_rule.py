@@ -1,4 +1,4 @@
-"""Traefik's rules mean the same requests here."""
+"""Traefik rules are translated to equivalent matches."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def wants(rule: str, asked: Asked) -> bool:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_a_rule_wants_what_traefik_sends_there(
+def test_rule_matches_the_same_requests_as_in_traefik(
     rule: str, yes: list[Asked], no: list[Asked]
 ) -> None:
     assert [asked for asked in yes if not wants(rule, asked)] == []
@@ -89,7 +89,7 @@ def test_a_rule_wants_what_traefik_sends_there(
     ],
     ids=lambda value: value[:20],
 )
-def test_what_cannot_be_said_here_is_refused(rule: str, why: str) -> None:
+def test_invalid_or_unsupported_rule_is_rejected(rule: str, why: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         read_rule(rule)
     assert why in caught.value.message

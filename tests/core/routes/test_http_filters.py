@@ -1,4 +1,4 @@
-"""What filters make of a request, and what they answer."""
+"""Request filters: the changes that they make and their local replies."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def applied(spec: HttpFilter, request: Request, now: float = 0.0) -> Reply | Non
     ],
     ids=str,
 )
-def test_a_path_gets_another_beginning(spec: HttpFilter, path: str, prefix: str) -> None:
+def test_path_prefix_is_replaced(spec: HttpFilter, path: str, prefix: str) -> None:
     request = asked()
     assert applied(spec, request) is None
     assert (request.path, request.query) == (path.encode(), b"?c=d")
@@ -73,13 +73,13 @@ def test_a_path_gets_another_beginning(spec: HttpFilter, path: str, prefix: str)
     ],
     ids=str,
 )
-def test_a_client_is_sent_elsewhere(spec: Redirect, method: str, status: int, to: str) -> None:
+def test_redirect(spec: Redirect, method: str, status: int, to: str) -> None:
     reply = applied(HttpFilter(redirect=spec), asked(method=method))
     assert reply is not None
     assert (reply.status, reply.lines) == (status, f"Location: {to}\r\n".encode())
 
 
-def test_who_is_there_already_is_not_sent_there() -> None:
+def test_no_redirect_to_the_same_url() -> None:
     assert applied(HttpFilter(redirect=Redirect(scheme="http")), asked()) is None
     other = Redirect(regex="^http://y", replacement="http://z")
     assert applied(HttpFilter(redirect=other), asked()) is None
@@ -96,7 +96,7 @@ def test_headers_are_set_and_removed_both_ways() -> None:
     assert b"server" in request.answer_without
 
 
-def test_a_client_may_ask_so_often_and_then_again() -> None:
+def test_rate_limit_rejects_and_refills() -> None:
     limit = filter_of(HttpFilter(rate_limit=RateLimit(average=60, period_s=60, burst=3)))
     assert [limit.apply(asked(), now=0.0) for _ in range(3)] == [None] * 3
     refusal = limit.apply(asked(), now=0.5)
@@ -105,7 +105,7 @@ def test_a_client_may_ask_so_often_and_then_again() -> None:
     assert limit.apply(asked(), now=1.5) is None
 
 
-def test_only_some_addresses_are_let_in() -> None:
+def test_ip_allow_list() -> None:
     assert applied(HttpFilter(ip_allow_list=IpAllowList(ranges=["192.0.2.0/24"])), asked()) is None
     refusal = applied(HttpFilter(ip_allow_list=IpAllowList(ranges=["10.0.0.0/8"])), asked())
     assert refusal is not None
@@ -116,7 +116,7 @@ def test_only_some_addresses_are_let_in() -> None:
     ("sent", "is_let_in"),
     [("ann:secret", True), ("ann:wrong", False), ("bob:secret", False), ("ann", False)],
 )
-def test_who_knows_a_password_is_let_in(sent: str, *, is_let_in: bool) -> None:
+def test_basic_auth(sent: str, *, is_let_in: bool) -> None:
     users = ["ann:$apr1$k426dK8M$5o13dzzl5OtxWXKlWyKC5/"]
     step = filter_of(HttpFilter(basic_auth=BasicAuth(users=users, realm="here")))
     line = "Authorization: Basic " + base64.b64encode(sent.encode()).decode()
@@ -145,7 +145,7 @@ def test_who_knows_a_password_is_let_in(sent: str, *, is_let_in: bool) -> None:
     ],
     ids=str,
 )
-def test_a_filter_that_cannot_be_is_refused(spec: HttpFilter) -> None:
+def test_invalid_filter_is_rejected(spec: HttpFilter) -> None:
     with pytest.raises(InvalidInput):
         filter_of(spec)
 

@@ -1,4 +1,4 @@
-"""Which route a request takes."""
+"""Route matching."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def found(
     ],
     ids=str,
 )
-def test_a_path_is_wanted_as_a_whole_by_elements_by_text_or_by_a_pattern(
+def test_path_matches_exactly_by_segment_by_text_or_by_regex(
     kind: int, wanted: str, fits: list[str], does_not: list[str]
 ) -> None:
     match = HttpMatch(path=wanted, path_match=kind)  # type: ignore[arg-type]
@@ -77,9 +77,7 @@ def test_a_path_is_wanted_as_a_whole_by_elements_by_text_or_by_a_pattern(
     ],
     ids=str,
 )
-def test_a_host_is_wanted_by_name_or_with_any_first_label(
-    wanted: str, host: bytes, is_match: bool
-) -> None:
+def test_host_matches_by_name_or_wildcard(wanted: str, host: bytes, is_match: bool) -> None:
     assert (found(HttpMatch(hosts=["x", wanted]), host=host) is not None) == is_match
 
 
@@ -101,14 +99,12 @@ def test_a_host_is_wanted_by_name_or_with_any_first_label(
     ],
     ids=["method", "header", "header by a pattern", "client", "mapped client", "client with IPv6"],
 )
-def test_method_header_and_client_are_looked_at_when_a_route_asks(
-    match: HttpMatch, asked: dict[str, bytes]
-) -> None:
+def test_method_header_and_client_conditions(match: HttpMatch, asked: dict[str, bytes]) -> None:
     assert found(match, HttpMatch()) == 1
     assert found(match, HttpMatch(), **asked) == 0  # type: ignore[arg-type]
 
 
-def test_the_first_route_of_the_table_wins_however_it_was_found() -> None:
+def test_first_route_in_the_table_wins() -> None:
     matches = [
         HttpMatch(path="/a/b", path_match=REGEX),
         HttpMatch(hosts=["*.example"], path="/a", path_match=TEXT),
@@ -131,7 +127,7 @@ def test_the_first_route_of_the_table_wins_however_it_was_found() -> None:
     ],
     ids=["a bomb", "a syntax error", "a reference back", "a long one", "invalid address range"],
 )
-def test_what_cannot_be_matched_cheaply_is_refused(match: HttpMatch) -> None:
+def test_invalid_or_expensive_match_is_rejected(match: HttpMatch) -> None:
     with pytest.raises(InvalidInput, match="expected"):
         Rule(match)
 
@@ -148,7 +144,7 @@ def test_what_cannot_be_matched_cheaply_is_refused(match: HttpMatch) -> None:
     ],
     ids=str,
 )
-def test_a_host_is_known_by_its_name_alone(header: bytes, host: bytes) -> None:
+def test_host_is_normalized(header: bytes, host: bytes) -> None:
     assert host_of(header) == host
 
 
@@ -169,11 +165,11 @@ def test_a_host_is_known_by_its_name_alone(header: bytes, host: bytes) -> None:
     ],
     ids=str,
 )
-def test_a_path_has_one_form_however_it_is_written(target: bytes, path: bytes) -> None:
+def test_path_is_normalized(target: bytes, path: bytes) -> None:
     assert path_of(target) == path
 
 
-# --- the same by trying every route in turn
+# --- comparison with a linear scan
 
 HOSTS = st.sampled_from(["a.example", "b.example", "*.example", "example", "x.a.example"])
 PATHS = st.text("/ab", max_size=5).map(lambda text: f"/{text}")
@@ -215,7 +211,7 @@ def wants(match: HttpMatch, host: str, path: str, method: str, client: str) -> b
     st.sampled_from(["GET", "PUT"]),
     st.sampled_from(["10.0.0.1", "192.0.2.1"]),
 )
-def test_it_finds_what_trying_every_route_in_turn_would_find(
+def test_lookup_agrees_with_a_linear_scan(
     matches: list[HttpMatch], host: str, path: str, method: str, client: str
 ) -> None:
     first = next((i for i, m in enumerate(matches) if wants(m, host, path, method, client)), None)
@@ -228,7 +224,7 @@ def test_it_finds_what_trying_every_route_in_turn_would_find(
     st.sampled_from([b"a.example", b"b.example", b"x.a.example"]),
     PATHS,
 )
-def test_one_that_followed_a_change_finds_what_a_new_one_finds(
+def test_updated_matcher_agrees_with_a_new_one(
     fates: list[tuple[HttpMatch, str]], host: bytes, path: str
 ) -> None:
     before = [(match, fate) for match, fate in fates if fate != "comes"]

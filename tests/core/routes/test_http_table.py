@@ -1,4 +1,4 @@
-"""What a node's ingress router is told of routes and the tasks behind them."""
+"""Building a node's routing table from routes and endpoints."""
 
 from __future__ import annotations
 
@@ -74,12 +74,12 @@ def order(*routes: Route) -> list[str]:
     ],
     ids=["age", "priority", "a name before a parent", "a host", "the longer host", "paths"],
 )
-def test_whoever_gives_the_routes_in_whichever_order_the_same_one_wins(routes: list[Route]) -> None:
+def test_route_order_does_not_depend_on_input_order(routes: list[Route]) -> None:
     names = [one.id for one in routes]
     assert all(order(*mixed) == names for mixed in itertools.permutations(routes))
 
 
-def test_a_route_has_a_place_for_each_of_its_hosts_and_paths() -> None:
+def test_route_has_a_rank_for_each_host_and_path() -> None:
     both = HttpMatch(hosts=["a.example", "*.example", "b.example"], methods=["GET"])
     table = ingress_table([route("two", both), route("one", HttpMatch(hosts=["c.example"]))], [])
     assert [(one.name, list(one.matches[0].hosts)) for one in table.routes] == [
@@ -95,7 +95,7 @@ def shares(table: IngressTable) -> dict[str, int]:
     return {names[one.pool_id]: one.weight for one in table.routes[0].shares}
 
 
-def test_plain_requests_are_sent_to_a_route_of_https_unless_another_wants_them() -> None:
+def test_http_is_redirected_to_an_https_route_unless_another_matches() -> None:
     def takers(*routes: Route) -> list[tuple[str, bool]]:
         table = ingress_table(routes, [])
         rules = [
@@ -126,7 +126,7 @@ def test_requests_are_shared_by_weight(weights: tuple[int, int], expected: dict[
     assert shares(table) == expected
 
 
-def test_who_has_no_task_left_gets_no_share_while_another_has() -> None:
+def test_backend_without_tasks_gets_no_share_while_another_has_some() -> None:
     r = route("r", backends=[to("web", 9), to("next", 1), to("nobody", 5)])
     assert shares(ingress_table([r], [told("web", "a"), told("next")])) == {"web:80": 9}
     assert shares(ingress_table([r], [told("web"), told("next")])) == {"web:80": 9, "next:80": 1}
@@ -141,7 +141,7 @@ def test_a_task_of_this_node_is_reached_at_its_own_address() -> None:
     ]
 
 
-def test_routes_share_what_is_learnt_of_tasks_unless_one_treats_them_otherwise() -> None:
+def test_routes_share_a_pool_unless_they_have_a_policy() -> None:
     routes = [
         route("a", backends=[to("web")]),
         route("b", backends=[RouteBackend(service="web", port_name="http")]),
@@ -160,7 +160,7 @@ def test_routes_share_what_is_learnt_of_tasks_unless_one_treats_them_otherwise()
     }
 
 
-def test_a_load_balancer_is_meant_before_the_service_that_is_called_so() -> None:
+def test_load_balancer_takes_precedence_over_a_service_of_the_same_name() -> None:
     service, balancer = told("web", "a"), told("web", "b")
     balancer.id = "lb"
     balancer.balancer.SetInParent()
@@ -169,7 +169,7 @@ def test_a_load_balancer_is_meant_before_the_service_that_is_called_so() -> None
         assert list(table.pools) == ["lb:80"]
 
 
-# --- one table after the other
+# --- incremental updates
 
 NAMES = ["a", "b", "c"]
 ROWS = st.fixed_dictionaries(
@@ -203,7 +203,7 @@ TOLD = st.fixed_dictionaries(
 
 
 @given(st.lists(st.tuples(ROWS, TOLD), max_size=5))
-def test_a_table_does_not_depend_on_those_before_and_a_worker_follows_it_by_what_differs(
+def test_incremental_tables_and_diffs_agree_with_a_fresh_table(
     told_in_turn: list[tuple[dict[str, Route], dict[str, ServiceEndpoints]]],
 ) -> None:
     tables, before = Tables(), IngressTable()
@@ -225,7 +225,7 @@ def test_a_table_does_not_depend_on_those_before_and_a_worker_follows_it_by_what
         before = table
 
 
-def test_of_many_routes_a_worker_is_told_the_one_that_has_changed() -> None:
+def test_diff_contains_only_the_changed_route() -> None:
     rows = {
         str(n): route(str(n), HttpMatch(hosts=[f"{n}.b"]), backends=[to("web")]) for n in range(9)
     }

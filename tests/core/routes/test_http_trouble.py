@@ -1,4 +1,4 @@
-"""What is wrong with a route is said in a sentence."""
+"""The problems that are reported in a route's status."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def wrong(one: Route, *others: Route) -> list[str]:
     )
 
 
-def test_a_route_leads_to_ports_that_every_node_reaches() -> None:
+def test_backend_port_must_be_reachable_from_every_node() -> None:
     good = [to("web"), to("web", port=81), to("old", port=90)]
     assert wrong(route("r", backends=good)) == []
     assert wrong(route("r")) == ["has no backend service: every response is 503"]
@@ -36,7 +36,7 @@ def test_a_route_leads_to_ports_that_every_node_reaches() -> None:
     ]
 
 
-def test_of_two_routes_for_the_same_requests_the_older_wins_and_the_other_says_so() -> None:
+def test_newer_of_two_identical_routes_is_reported_as_shadowed() -> None:
     asked = HttpMatch(hosts=["a.example", "b.example"], path="/x")
     web = [to("web")]
     old = route("old", asked, age=2, backends=web)

@@ -1,0 +1,1 @@
+"""Servers, clients and harnesses for the ingress tests."""
