@@ -63,14 +63,14 @@ ANSWERS = {
 
 
 @pytest.fixture(scope="module")
-def behind() -> Iterator[Backend]:
+def origin() -> Iterator[Backend]:
     with backend(ANSWERS) as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def router(behind: Backend) -> Iterator[Rig]:
-    with rig(table(behind.port, match=HttpMatch(hosts=["x"]))) as running:
+def router(origin: Backend) -> Iterator[Rig]:
+    with rig(table(origin.port, match=HttpMatch(hosts=["x"]))) as running:
         yield running
 
 
@@ -151,7 +151,7 @@ def test_stale_pooled_connection_is_retried(router: Rig) -> None:
         assert router.say(get("/once"), last("/none")).count(b"HTTP/1.1 20") == 2
 
 
-def test_an_upgraded_connection_is_a_tunnel(router: Rig, behind: Backend) -> None:
+def test_an_upgraded_connection_is_a_tunnel(router: Rig, origin: Backend) -> None:
     with router.connect() as sock:
         sock.sendall(get("/tunnel", "Connection: keep-alive, Upgrade", "Upgrade: x") + b"abc")
         came = b""
@@ -160,7 +160,7 @@ def test_an_upgraded_connection_is_a_tunnel(router: Rig, behind: Backend) -> Non
         assert came.startswith(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n")
         sock.sendall(b"12")
         assert sock.recv(2) == b"21"
-    assert behind.seen[-1].header("upgrade") == ["x"]
+    assert origin.seen[-1].header("upgrade") == ["x"]
 
 
 def test_unrequested_upgrade_is_rejected(router: Rig) -> None:
@@ -169,7 +169,7 @@ def test_unrequested_upgrade_is_rejected(router: Rig) -> None:
     assert router.say(h2c).startswith(OK)
 
 
-def test_forwarding_headers_are_set_and_cannot_be_forged(router: Rig, behind: Backend) -> None:
+def test_forwarding_headers_are_set_and_cannot_be_forged(router: Rig, origin: Backend) -> None:
     forged = [
         "Forwarded: for=6.6.6.6",
         "X-Real-IP: 6.6.6.6",
@@ -179,7 +179,7 @@ def test_forwarding_headers_are_set_and_cannot_be_forged(router: Rig, behind: Ba
     names = ["X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix"]
     own = ["Connection: close, X-Hop", "X-Hop: 1", "Keep-Alive: 5", "TE: trailers", "Accept: a"]
     router.say(get("/", *forged, *(f"{name}: 6.6.6.6" for name in names), *own))
-    seen = behind.seen[-1]
+    seen = origin.seen[-1]
     assert dict(seen.headers) == {
         "host": "x",
         "accept": "a",

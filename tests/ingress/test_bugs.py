@@ -65,10 +65,10 @@ def test_crash_while_reading_a_response_is_retried(monkeypatch: pytest.MonkeyPat
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # an unowned socket is closed by the GC
 @pytest.mark.parametrize(
-    ("owner", "name"), [(Door, "welcome"), (Client, "send"), (Client, "on_deadline")]
+    ("owner", "name"), [(Door, "on_accept"), (Client, "send"), (Client, "on_deadline")]
 )
 def test_the_next_client_is_served(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> None:
-    monkeypatch.setattr("swarmpy.ingress.http1.downstream.IDLE_S", 0)
+    monkeypatch.setattr("swarmpy.ingress.http1.downstream.IDLE_TIMEOUT_S", 0)
     with backend() as task, rig(table(task.port)) as router:
         plant(monkeypatch, owner, name)
         router.say(LAST.replace(b"close", b"keep-alive"))

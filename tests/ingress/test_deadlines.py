@@ -9,8 +9,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from swarmpy.ingress.http1 import downstream as from_client
-from swarmpy.ingress.http1 import upstream as to_task
+from swarmpy.ingress.http1 import downstream as http1_downstream
+from swarmpy.ingress.http1 import upstream as http1_upstream
 from swarmpy.ingress.http2 import downstream
 from swarmpy.pb.http_pb2 import BackendPolicy
 from tests.ingress.backend import Seen, backend, echo
@@ -26,7 +26,7 @@ shortened = pytest.mark.interpreted
 def test_slow_request_times_out_while_others_are_served(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(from_client, "HEAD_S", 0.5)
+    monkeypatch.setattr(http1_downstream, "HEAD_TIMEOUT_S", 0.5)
     with backend() as task, rig(table(task.port)) as router, ExitStack() as open_:
         slow = [open_.enter_context(router.connect()) for _ in range(500)]
         for sock in slow:
@@ -54,8 +54,8 @@ def test_route_timeout_limits_the_wait_for_a_response() -> None:
 
 @shortened
 def test_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(from_client, "IDLE_S", 0.2)
-    monkeypatch.setattr(to_task, "IDLE_S", 0.2)
+    monkeypatch.setattr(http1_downstream, "IDLE_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(http1_upstream, "IDLE_TIMEOUT_S", 0.2)
     with backend() as task, rig(table(task.port)) as router:
         assert router.say(LAST.replace(b"Connection: close\r\n", b"")).startswith(b"HTTP/1.1 200")
         deadline = time.monotonic() + 5
@@ -67,7 +67,7 @@ def test_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @shortened
 def test_queue_timeout_ends_once_the_request_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(from_client, "ROOM_S", 1.0)
+    monkeypatch.setattr(http1_downstream, "QUEUE_TIMEOUT_S", 1.0)
     begun, may_end = threading.Semaphore(0), threading.Semaphore(0)
 
     def slow(seen: Seen, sock: socket.socket) -> bool:
@@ -121,7 +121,7 @@ def test_stalled_client_is_not_an_upstream_failure() -> None:
 def test_event_streams_and_tunnels_stay_open_while_active(
     status: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(to_task, "QUIET_S", 1.0)
+    monkeypatch.setattr(http1_upstream, "STREAM_IDLE_TIMEOUT_S", 1.0)
 
     def drips(_seen: Seen, sock: socket.socket) -> bool:
         sock.sendall(b"HTTP/1.1 %b\r\n\r\n" % status)
@@ -137,8 +137,8 @@ def test_event_streams_and_tunnels_stay_open_while_active(
 def test_stalled_stream_releases_its_upstream(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(downstream, "STALL_S", 0.2)
-    monkeypatch.setattr(downstream, "ROOM_S", 0.2)
+    monkeypatch.setattr(downstream, "STALL_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(downstream, "QUEUE_TIMEOUT_S", 0.2)
     is_free = threading.Event()
 
     def endless(_seen: Seen, sock: socket.socket) -> bool:

@@ -53,14 +53,14 @@ def test_response_is_parsed_or_rejected(lines: bytes, *, has_body: bool) -> None
 
 
 @pytest.fixture(scope="module")
-def behind() -> Iterator[Backend]:
+def origin() -> Iterator[Backend]:
     with backend() as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def router(behind: Backend) -> Iterator[Rig]:
-    with rig(table(behind.port)) as running:
+def router(origin: Backend) -> Iterator[Rig]:
+    with rig(table(origin.port)) as running:
         yield running
 
 
@@ -69,11 +69,11 @@ def router(behind: Backend) -> Iterator[Rig]:
 )
 @given(TRAFFIC)
 def test_upstream_can_parse_every_forwarded_request(
-    router: Rig, behind: Backend, data: bytes
+    router: Rig, origin: Backend, data: bytes
 ) -> None:
-    behind.wrong.clear()
+    origin.wrong.clear()
     with router.connect() as sock:
         sock.sendall(data)
     last = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     assert router.say(last).startswith(b"HTTP/1.1 200 OK")
-    assert behind.wrong == []
+    assert origin.wrong == []

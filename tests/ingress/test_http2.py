@@ -34,15 +34,15 @@ ANSWERS = {
 
 
 @pytest.fixture(scope="module")
-def behind() -> Iterator[Backend]:
+def origin() -> Iterator[Backend]:
     with backend(ANSWERS) as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def router(behind: Backend) -> Iterator[Rig]:
+def router(origin: Backend) -> Iterator[Rig]:
     match = HttpMatch(hosts=["x"])
-    with rig(table(behind.port, match=match), [certificate("x")]) as running:
+    with rig(table(origin.port, match=match), [certificate("x")]) as running:
         yield running
 
 
@@ -71,13 +71,13 @@ def test_response_is_translated(
     assert not answer.headers.keys() & {"connection", "transfer-encoding"}
 
 
-def test_a_body_arrives_with_and_without_a_length(client: Http2, behind: Backend) -> None:
+def test_a_body_arrives_with_and_without_a_length(client: Http2, origin: Backend) -> None:
     body = os.urandom(60_000)
     length = ("content-length", str(len(body)))
     trailer = (("x-sum", "1"),)
     streams = [client.ask("/", length, body=body), client.ask("/", body=body, trailers=trailer)]
     assert [client.answer(stream).body for stream in streams] == [body, body]
-    assert [seen.body for seen in behind.seen[-2:]] == [body, body]
+    assert [seen.body for seen in origin.seen[-2:]] == [body, body]
 
 
 def test_streams_are_served_concurrently(client: Http2) -> None:
@@ -92,10 +92,10 @@ def test_truncated_response_resets_the_stream(client: Http2) -> None:
 
 
 def test_upstream_gets_one_cookie_header_and_the_client_address(
-    client: Http2, behind: Backend
+    client: Http2, origin: Backend
 ) -> None:
     client.answer(client.ask("/", ("cookie", "a=b"), ("cookie", "c=d"), ("x-real-ip", "6.6.6.6")))
-    seen = behind.seen[-1]
+    seen = origin.seen[-1]
     assert seen.header("cookie") == ["a=b; c=d"]
     assert seen.header("host") == ["x"]
     assert seen.header("x-real-ip") == ["127.0.0.1"]

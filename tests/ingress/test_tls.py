@@ -21,15 +21,15 @@ SHOP, ANY, CHALLENGE = (
 
 
 @pytest.fixture(scope="module")
-def behind() -> Iterator[Backend]:
+def origin() -> Iterator[Backend]:
     with backend() as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def router(behind: Backend) -> Iterator[Rig]:
+def router(origin: Backend) -> Iterator[Rig]:
     match = HttpMatch(hosts=["shop.example", "*.example"])
-    with rig(table(behind.port, match=match), [SHOP, CHALLENGE, ANY]) as running:
+    with rig(table(origin.port, match=match), [SHOP, CHALLENGE, ANY]) as running:
         yield running
 
 
@@ -68,7 +68,7 @@ def test_a_client_sees_the_certificate_of_the_host_it_names(
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_requests_and_responses_pass_through_tls(
-    version: ssl.TLSVersion, router: Rig, behind: Backend
+    version: ssl.TLSVersion, router: Rig, origin: Backend
 ) -> None:
     body = b"x" * 300_000
     head = b"POST / HTTP/1.1\r\nHost: shop.example\r\nContent-Length: %d\r\n" % len(body)
@@ -80,13 +80,13 @@ def test_requests_and_responses_pass_through_tls(
             came += sock.recv(65536)
         sock.sendall(head + b"Connection: close\r\n\r\n" + body)
         assert read_all(sock).endswith(b"\r\n\r\n" + body)
-    assert behind.seen[-1].header("x-forwarded-proto") == ["https"]
+    assert origin.seen[-1].header("x-forwarded-proto") == ["https"]
 
 
-def test_route_can_be_https_only(behind: Backend) -> None:
+def test_route_can_be_https_only(origin: Backend) -> None:
     ask = b"GET / HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n"
     match = HttpMatch(hosts=["shop.example"], scheme="https")
-    with rig(table(behind.port, match=match), [SHOP]) as router:
+    with rig(table(origin.port, match=match), [SHOP]) as router:
         assert router.say(ask).startswith(b"HTTP/1.1 404 ")
         with connect(router, "shop.example") as sock:
             sock.sendall(ask)

@@ -15,12 +15,12 @@ from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.exchange import Exchange
 from swarmpy.ingress.worker.loop import IN, NEVER
 from swarmpy.ingress.worker.page import page
-from swarmpy.ingress.worker.pool import ROOM_S
-from swarmpy.ingress.worker.protocols import IDLE_S, STALL_S
+from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
+from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
 from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
-HEAD_S: Final = 10.0
+HEAD_TIMEOUT_S: Final = 10.0
 """Timeout from the first to the last byte of a request head. Protects against slow clients."""
 LINGER_S: Final = 2.0
 
@@ -41,7 +41,7 @@ class Client(Connection):
     ) -> None:
         super().__init__(router.loop, sock, tls)
         self.router = router
-        self.deadline = router.loop.now + HEAD_S
+        self.deadline = router.loop.now + HEAD_TIMEOUT_S
         self._inbound = Inbound(forwarded)
         self._state: int = _HEAD
         self._exchange: Exchange | None = None
@@ -81,7 +81,7 @@ class Client(Connection):
             request = inbound.request(data)
             if request is None:
                 if is_first or not data:
-                    self.deadline = self.loop.now + HEAD_S
+                    self.deadline = self.loop.now + HEAD_TIMEOUT_S
                 return
             body = b"" if inbound.is_whole else inbound.body(b"")
         except Malformed as wrong:
@@ -116,12 +116,12 @@ class Client(Connection):
         if self._exchange is not exchange:
             return  # the exchange has already finished
         if exchange.is_waiting:
-            self.deadline = self.loop.now + ROOM_S
+            self.deadline = self.loop.now + QUEUE_TIMEOUT_S
         elif exchange.is_asked:
             if not self.has_unsent:
                 self.deadline = NEVER  # the upstream timeout applies now
         else:
-            self.deadline = self.loop.now + STALL_S if may_go_on else NEVER
+            self.deadline = self.loop.now + STALL_TIMEOUT_S if may_go_on else NEVER
         if not exchange.is_asked:
             self.read(more=may_go_on)
 
@@ -182,7 +182,7 @@ class Client(Connection):
     def _sent(self, data: bytes) -> bool:
         if self.write(data):
             return True
-        self.deadline = self.loop.now + STALL_S
+        self.deadline = self.loop.now + STALL_TIMEOUT_S
         return False
 
     def over(self, *, is_whole: bool) -> None:
@@ -195,7 +195,7 @@ class Client(Connection):
             self._leave()
         else:
             self._state = _HEAD
-            self.deadline = self.loop.now + IDLE_S
+            self.deadline = self.loop.now + IDLE_TIMEOUT_S
             if self._inbound.rest or self._events != IN:
                 self._read_ahead()
             if self._inbound.rest:
@@ -228,7 +228,7 @@ class Client(Connection):
 
     def _part(self) -> None:
         if not self.finish():
-            self.deadline = self.loop.now + STALL_S
+            self.deadline = self.loop.now + STALL_TIMEOUT_S
         elif self._inbound.is_whole and not self._inbound.rest:
             self.close()
         else:
@@ -246,7 +246,7 @@ class Client(Connection):
             self.loop.turn_ended.append(self)
 
     def on_progress(self) -> None:
-        self.deadline = self.loop.now + STALL_S
+        self.deadline = self.loop.now + STALL_TIMEOUT_S
 
     def on_end(self) -> None:
         exchange = self._exchange

@@ -20,8 +20,8 @@ SHORT_BYTES: Final = 16384
 separately. Holding the head saves a packet and allows a retry if the task dies in between.
 """
 CONNECT_S: Final = 3.0
-IDLE_S: Final = 60.0
-QUIET_S: Final = 3600.0
+IDLE_TIMEOUT_S: Final = 60.0
+STREAM_IDLE_TIMEOUT_S: Final = 3600.0
 """Timeout between two pieces of a response. It is long because streamed events may be rare."""
 
 _IDLE: Final = 0
@@ -161,7 +161,7 @@ class Backend(Connection):
             if self._state == _HEAD:
                 self._on_head(asker, self._begun + data if self._begun else data)
                 return
-            self.deadline = self.loop.now + QUIET_S
+            self.deadline = self.loop.now + STREAM_IDLE_TIMEOUT_S
             if self._state == _BODY:
                 self._on_body(asker, data)
             elif not asker.relay(data):
@@ -200,7 +200,7 @@ class Backend(Connection):
             self._begin_body(asker, answer, data)
 
     def _begin_body(self, asker: Asker, answer: AnswerHead, data: bytes) -> None:
-        self._patience_s = QUIET_S
+        self._patience_s = STREAM_IDLE_TIMEOUT_S
         self.on_progress()
         self._body = body = Body(answer.length)
         whole = self._body_in(data, answer.size)
@@ -221,7 +221,7 @@ class Backend(Connection):
         may_go_on = asker.begin(answer, data)
         self._state = _TUNNEL
         self._is_reusable = False
-        self._patience_s = QUIET_S
+        self._patience_s = STREAM_IDLE_TIMEOUT_S
         self.on_progress()
         self.read(more=may_go_on)
 
@@ -294,5 +294,5 @@ class Backend(Connection):
         self.is_sent = False
         self._want(self._events | IN)
         self.idle_since = self.loop.now
-        self.deadline = self.loop.now + IDLE_S
+        self.deadline = self.loop.now + IDLE_TIMEOUT_S
         self.upstream.idle.append(self)

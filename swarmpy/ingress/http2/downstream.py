@@ -24,8 +24,8 @@ from swarmpy.ingress.http2.connection import ENDS, INTERNAL_ERROR, NO_ERROR, Htt
 from swarmpy.ingress.http2.fields import fields_of, request_of, response_of
 from swarmpy.ingress.worker.exchange import Exchange
 from swarmpy.ingress.worker.page import text_of
-from swarmpy.ingress.worker.pool import ROOM_S
-from swarmpy.ingress.worker.protocols import IDLE_S, STALL_S
+from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
+from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
 from swarmpy.ingress.worker.state import Router
 from swarmpy.ingress.worker.tls import TlsSession
 
@@ -45,7 +45,7 @@ class Http2Client(Http2Connection):
         self.router = router
         self._forwarded = forwarded
         self._streams: dict[int, Stream] = {}
-        self.deadline = router.loop.now + IDLE_S
+        self.deadline = router.loop.now + IDLE_TIMEOUT_S
 
     def on_frame(self, event: Event) -> None:
         if isinstance(event, RequestReceived):
@@ -76,7 +76,7 @@ class Http2Client(Http2Connection):
             self.answer(stream_id, Reply(wrong.status), self.router.next_id(), has_body=True)
             return
         if not self._streams:
-            self.deadline = self.loop.now + ROOM_S
+            self.deadline = self.loop.now + QUEUE_TIMEOUT_S
         stream = self._streams[stream_id] = Stream(self, stream_id, request)
         stream.start(is_whole=event.end_stream)
 
@@ -102,7 +102,7 @@ class Http2Client(Http2Connection):
         if stream is not None:
             stream.has_room()  # return unconsumed bytes to the connection window
         if not self._streams:
-            self.deadline = self.loop.now + IDLE_S
+            self.deadline = self.loop.now + IDLE_TIMEOUT_S
 
     def on_room(self, stream_id: int) -> None:
         stream = self._streams.get(stream_id)
@@ -132,7 +132,7 @@ class Http2Client(Http2Connection):
         for stream_id in list(self._streams):
             if stream_id in self._streams:
                 self._streams[stream_id].on_deadline(now)
-        self.deadline = now + (ROOM_S if self._streams else IDLE_S)
+        self.deadline = now + (QUEUE_TIMEOUT_S if self._streams else IDLE_TIMEOUT_S)
 
 
 class Stream:
@@ -226,11 +226,11 @@ class Stream:
         """End the stream if it has waited too long for upstream capacity or for the client."""
         exchange, queued = self.exchange, self._client.queued_bytes(self._id)
         if exchange.is_waiting:
-            if now - exchange.begun_at >= ROOM_S:
+            if now - exchange.begun_at >= QUEUE_TIMEOUT_S:
                 exchange.wait_no_more()
         elif not queued or self._taken_bytes != exchange.bytes_out - queued:
             self._taken_bytes, self._taken_at = exchange.bytes_out - queued, now
-        elif now - self._taken_at >= STALL_S:
+        elif now - self._taken_at >= STALL_TIMEOUT_S:
             exchange.give_up()
             self.over(is_whole=False)
 

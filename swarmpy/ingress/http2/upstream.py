@@ -20,7 +20,12 @@ from ngh2.events import (
 from swarmpy.core.routes.errors import Malformed
 from swarmpy.ingress.http1.body import CHUNKED, Body, chunk, last_chunk
 from swarmpy.ingress.http1.response import AnswerHead
-from swarmpy.ingress.http1.upstream import CONNECT_S, IDLE_S, QUIET_S, Upstream
+from swarmpy.ingress.http1.upstream import (
+    CONNECT_S,
+    IDLE_TIMEOUT_S,
+    STREAM_IDLE_TIMEOUT_S,
+    Upstream,
+)
 from swarmpy.ingress.http2.connection import (
     CANCEL,
     ENDS,
@@ -110,7 +115,7 @@ class Http2Backend(Http2Connection):
                 call.fail(LATE)
         if not self._is_connected and now - self._begun_at > CONNECT_S:
             self.on_end()
-        is_idle = now - self._idle_since > IDLE_S or self.upstream.is_gone
+        is_idle = now - self._idle_since > IDLE_TIMEOUT_S or self.upstream.is_gone
         if not self._calls and is_idle:
             self.close()
 
@@ -190,7 +195,7 @@ class Call:
             self._begin(answer_of(event.headers, has_body=False))
         elif isinstance(event, ResponseReceived):
             self.has_begun = True
-            self._patience_s = QUIET_S
+            self._patience_s = STREAM_IDLE_TIMEOUT_S
             self._on_progress()
             has_body = not event.end_stream and self.asker.has_answer_body
             answer = answer_of(event.headers, has_body=has_body)

@@ -38,7 +38,7 @@ class Door:
         self._certificates = certificates
         self._proxies = Ranges(proxies) if proxies else None
 
-    def welcome(self, sock: SocketType, client: str, client_port: int) -> None:
+    def on_accept(self, sock: SocketType, client: str, client_port: int) -> None:
         """Register a newly accepted connection."""
         if self._proxies is not None and self._proxies.hold(client):
             handler: Connection = Preamble(self, sock, client, client_port)
@@ -79,7 +79,7 @@ class Listener(Handler):
             # `accept` and `socket.socket` are Python wrappers, costly for short connections.
             sock = SocketType(self._family, socket.SOCK_STREAM, 0, fd)
             sock.setblocking(False)
-            self._door.welcome(sock, address[0].removeprefix("::ffff:"), address[1])
+            self._door.on_accept(sock, address[0].removeprefix("::ffff:"), address[1])
 
     def on_bug(self, error: Exception) -> None:
         """Keep accepting connections."""

@@ -21,7 +21,7 @@ IN_FLIGHT_MAX: Final = 1024
 TIMEOUT_S: Final = 60.0
 WAITING_MAX: Final = 256
 """Maximum requests queued for upstream capacity. Further requests are rejected at once."""
-ROOM_S: Final = 5.0
+QUEUE_TIMEOUT_S: Final = 5.0
 """How long a request may stay in the queue."""
 FRESH_S: Final = 1.0
 """A connection idle for longer may be closing, so it only carries idempotent requests."""

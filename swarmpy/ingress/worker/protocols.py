@@ -8,9 +8,9 @@ from swarmpy.core.routes.filter import Reply
 from swarmpy.ingress.http1.response import AnswerHead
 from swarmpy.ingress.worker.connection import Connection
 
-IDLE_S: Final = 75.0
+IDLE_TIMEOUT_S: Final = 75.0
 """Timeout between two requests on a downstream connection."""
-STALL_S: Final = 60.0
+STALL_TIMEOUT_S: Final = 60.0
 """Timeout for a client that stops sending its body or stops reading the response."""
 
 

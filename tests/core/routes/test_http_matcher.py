@@ -237,5 +237,5 @@ def test_updated_matcher_agrees_with_a_new_one(
         [(place, [Rule(match)]) for place, (match, fate) in enumerate(after) if fate == "comes"],
     )
     rule = matcher.find(*asked)
-    anew = found(*(match for match, _ in after), host=host, path=path.encode())
-    assert (rule and rule.route) == anew
+    fresh = found(*(match for match, _ in after), host=host, path=path.encode())
+    assert (rule and rule.route) == fresh

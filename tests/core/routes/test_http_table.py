@@ -210,8 +210,8 @@ def test_incremental_tables_and_diffs_agree_with_a_fresh_table(
     routes, pools = list[HttpRoute](), dict[str, UpstreamPool]()
     for rows, services in told_in_turn:
         table = tables.next(rows, services.values())
-        anew = ingress_table(rows.values(), services.values())
-        assert table == replace(anew, version=table.version)
+        fresh = ingress_table(rows.values(), services.values())
+        assert table == replace(fresh, version=table.version)
         assert (table is before) == (table == replace(before, version=table.version))
         differs = change(before, table)
         for place in reversed(differs.routes_gone):

@@ -28,9 +28,9 @@ def test_backend_port_must_be_reachable_from_every_node() -> None:
     assert wrong(route("r", backends=good)) == []
     assert wrong(route("r")) == ["has no backend service: every response is 503"]
     bad = [to("nobody"), to("on-hosts"), to("web", port=8080)]
-    said = wrong(route("r", backends=bad))
-    assert said[0] == "points to nobody, which does not exist"
-    assert [one.partition(",")[0] for one in said[1:]] == [
+    messages = wrong(route("r", backends=bad))
+    assert messages[0] == "points to nobody, which does not exist"
+    assert [one.partition(",")[0] for one in messages[1:]] == [
         "points to port 80 of on-hosts",
         "points to port 8080 of web",
     ]
