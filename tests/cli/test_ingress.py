@@ -24,7 +24,7 @@ def test_ls_shows_matches_backends_and_problems(run: Run) -> None:
 def test_explain_shows_the_route_and_its_tasks_with_scores(run: Run, control: FakeControl) -> None:
     output = run("ingress", "explain", "shop.example/cart/1").stdout
     assert output.splitlines() == [
-        "route shop_web takes it, because of shop.example, path /cart; 1 task may answer",
+        "route shop_web matches shop.example, path /cart; 1 task available",
         "",
         "shop_web:80 (100%)",
         "  shop_web.1  no requests yet",
@@ -33,8 +33,11 @@ def test_explain_shows_the_route_and_its_tasks_with_scores(run: Run, control: Fa
     output = run("ingress", "explain", "shop.example/cart/1").stdout
     assert "  shop_web.1  score 0.5: first byte after 2.0 ms, 0 in flight" in output
     output = run("ingress", "explain", "https://shop.example/").stdout
-    assert output == "the answer is 404: routes of shop.example want shop.example, path /cart\n"
-    assert "no URL" in run("ingress", "explain", "http://").output
+    assert (
+        output
+        == "the response is 404: the routes for shop.example only match shop.example, path /cart\n"
+    )
+    assert "invalid URL" in run("ingress", "explain", "http://").output
 
 
 def test_top_shows_rates_over_all_routers(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

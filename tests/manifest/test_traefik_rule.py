@@ -1,4 +1,4 @@
-"""Traefik's rules mean the same requests here."""
+"""Traefik rules are translated to equivalent matches."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def wants(rule: str, asked: Asked) -> bool:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_a_rule_wants_what_traefik_sends_there(
+def test_rule_matches_the_same_requests_as_in_traefik(
     rule: str, yes: list[Asked], no: list[Asked]
 ) -> None:
     assert [asked for asked in yes if not wants(rule, asked)] == []
@@ -76,20 +76,20 @@ def test_a_rule_wants_what_traefik_sends_there(
 @pytest.mark.parametrize(
     ("rule", "why"),
     [
-        ("Host(`a`", "its end, too early"),
-        ("Host(`a`) Host(`b`)", "'Host' after its end"),
-        ("Host(`a`) && ", "its end, too early"),
+        ("Host(`a`", "unexpected end"),
+        ("Host(`a`) Host(`b`)", "unexpected 'Host'"),
+        ("Host(`a`) && ", "unexpected end"),
         ("Host(a.example)", "'.example)' at character 7"),
-        ("Query(`a`, `b`)", "Query of 2, which routes do not know"),
-        ("!Host(`a`)", "! before a Host"),
-        ("HostRegexp(`(a|b)\\.c`)", "hosts like '(a|b)"),
-        ("Host(`a`) && Host(`b`)", "two kinds of Host at once"),
-        ("PathPrefix(`/a`) && PathPrefix(`/b`)", "/a and for /b, which is no one path"),
+        ("Query(`a`, `b`)", "Query with 2 argument(s) is not supported"),
+        ("!Host(`a`)", "! before Host"),
+        ("HostRegexp(`(a|b)\\.c`)", "host pattern '(a|b)"),
+        ("Host(`a`) && Host(`b`)", "two different values of Host"),
+        ("PathPrefix(`/a`) && PathPrefix(`/b`)", "/a and /b cannot be combined"),
         (" && ".join(["(Method(`GET`) || Method(`GET`))"] * 7), "more than 64 alternatives"),
     ],
     ids=lambda value: value[:20],
 )
-def test_what_cannot_be_said_here_is_refused(rule: str, why: str) -> None:
+def test_invalid_or_unsupported_rule_is_rejected(rule: str, why: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         read_rule(rule)
     assert why in caught.value.message
