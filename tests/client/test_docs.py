@@ -35,7 +35,7 @@ def test_every_block_of_the_guide_runs(tmp_path: Path) -> None:
             check=False,
         )
     assert done.returncode == 0, done.stderr
-    for said in ("alpha 10.0.0.2 leads", "3 of 3 run", "exit code 0", "created service shop_web"):
+    for said in ("alpha 10.0.0.2 leader", "3 of 3 run", "exit code 0", "created service shop_web"):
         assert said in done.stdout
 
 
