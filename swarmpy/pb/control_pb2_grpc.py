@@ -550,7 +550,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Rebalance(self, request, context):
-        """Asks tasks to move where that spreads their services better, as fast as budgets allow.
+        """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -671,14 +671,14 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RemoveTask(self, request, context):
-        """Stops a task and forgets it. Its service puts another in its place while it wants one.
+        """Stops and deletes a task. Its service replaces it if it still needs the replica.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def MeasureTasks(self, request, context):
-        """Has nodes measure what running tasks use, which takes some seconds.
+        """Measures the resource usage of running tasks on their nodes. Takes a few seconds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -891,21 +891,21 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ApplyObjects(self, request, context):
-        """Makes and changes objects of any stacks at once, all or none. What is not named stays as it is.
+        """Atomically creates or updates objects in any stacks. Other objects are left unchanged.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteObjects(self, request, context):
-        """Removes objects of any stacks at once, all or none.
+        """Atomically deletes objects in any stacks.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CertifyAccount(self, request, context):
-        """Makes the certificate with which an account speaks to managers. Its serial number is recorded.
+        """Issues a client certificate for an account and records its serial number.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -924,7 +924,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RevokeCredential(self, request, context):
-        """Refuses one certificate of an account from now on, and ends its open streams.
+        """Revokes one certificate of an account and closes its open streams.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -950,35 +950,35 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetIngress(self, request, context):
-        """How the ingress routers do, and every task behind them.
+        """Returns statistics of the ingress routers and their upstream tasks.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExplainUrl(self, request, context):
-        """Which route a request would take, and who would answer it.
+        """Returns the route that a request would match and the tasks that would serve it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Explain(self, request, context):
-        """Why a task is where it is, or nowhere: every filter on every node.
+        """Explains a task's placement, or why it is pending, with the result of each filter on each node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExplainNetwork(self, request, context):
-        """Which nodes reach each other: every one of them probes all others.
+        """Checks connectivity: every node probes all other nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """Every change of the kinds asked for, beginning with what is there now.
+        """Streams a snapshot of the requested object types, then every change to them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -998,8 +998,8 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Logs(self, request, context):
-        """The lines of a service or a task from the nodes that run it. A node that does not
-        answer costs a warning, not the answer.
+        """Streams the logs of a service or task from its nodes. An unresponsive node causes a warning,
+        not an error.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

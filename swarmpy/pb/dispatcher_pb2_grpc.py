@@ -76,51 +76,50 @@ class DispatcherServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Session(self, request_iterator, context):
-        """One stream per agent, for as long as it lives. Answered by the leader only; another
-        manager ends it with FAILED_PRECONDITION and the leader's address.
+        """One long-lived stream per agent. Only the leader serves it; other managers close it with
+        FAILED_PRECONDITION and the leader's address.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PublishLogs(self, request_iterator, context):
-        """The lines of one LogRequest; the manager ends the call when nobody listens any more.
+        """Sends the lines for one LogRequest. The manager ends the call when no client is reading.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AttachExec(self, request_iterator, context):
-        """The agent's end of one ExecRequest: its first frame names the request.
+        """The agent's side of one ExecRequest. The first frame identifies the request.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RenewCertificate(self, request, context):
-        """A new certificate for the node that calls, with the role its spec asks for.
+        """Issues a new certificate for the calling node, with the role in its spec.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReportCa(self, request, context):
-        """The node that calls has stored what a CaUpdate asked for.
+        """Confirms that the calling node has stored a CaUpdate.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def JoinQuorum(self, request, context):
-        """A new manager, whose Raft listens already, asks to become a member.
+        """Adds a new manager, whose Raft server is already listening, as a member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Join(self, request, context):
-        """What another manager was asked on its cluster port and only the leader can grant.
-        For managers.
+        """Forwards a join request from another manager's cluster port to the leader. Managers only.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
