@@ -300,6 +300,9 @@ class ContainerSpec(_message.Message):
     STDIN_ONCE_FIELD_NUMBER: _builtins.int
     EXPANDS_FIELD_NUMBER: _builtins.int
     RUN_AS_NON_ROOT_FIELD_NUMBER: _builtins.int
+    NO_ENTRYPOINT_FIELD_NUMBER: _builtins.int
+    NO_ARGS_FIELD_NUMBER: _builtins.int
+    NO_STOP_GRACE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique in its task"""
     image: _builtins.str
@@ -325,6 +328,14 @@ class ContainerSpec(_message.Message):
     """Under the restricted Pod Security Standard: take the user ID from the image, in place of an
     empty user or user 0, and refuse to start if that is root.
     """
+    no_entrypoint: _builtins.bool
+    """These distinguish empty or zero from unset. Each is ignored if its field has a value.
+    an empty `command` clears the image's entrypoint
+    """
+    no_args: _builtins.bool
+    """empty `args` clear the image's command"""
+    no_stop_grace: _builtins.bool
+    """a `stop_grace_s` of 0 means no grace period"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """replaces the image's entrypoint"""
@@ -438,10 +449,13 @@ class ContainerSpec(_message.Message):
         stdin_once: _builtins.bool = ...,
         expands: _builtins.bool = ...,
         run_as_non_root: _builtins.bool = ...,
+        no_entrypoint: _builtins.bool = ...,
+        no_args: _builtins.bool = ...,
+        no_stop_grace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -650,6 +650,7 @@ class FileReference(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     ON_CHANGE_FIELD_NUMBER: _builtins.int
     OPTIONAL_FIELD_NUMBER: _builtins.int
+    NO_PERMISSIONS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the stored version; filled by the manager, empty where files change in place"""
     name: _builtins.str
@@ -667,6 +668,8 @@ class FileReference(_message.Message):
     """what a newer version does to running tasks"""
     optional: _builtins.bool
     """what is not there is left out"""
+    no_permissions: _builtins.bool
+    """a `mode` of 0 means 0000"""
     def __init__(
         self,
         *,
@@ -680,10 +683,11 @@ class FileReference(_message.Message):
         version: _builtins.int = ...,
         on_change: Global___FileChange.ValueType = ...,
         optional: _builtins.bool = ...,
+        no_permissions: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["gid", b"gid", "id", b"id", "key", b"key", "mode", b"mode", "name", b"name", "on_change", b"on_change", "optional", b"optional", "target", b"target", "uid", b"uid", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gid", b"gid", "id", b"id", "key", b"key", "mode", b"mode", "name", b"name", "no_permissions", b"no_permissions", "on_change", b"on_change", "optional", b"optional", "target", b"target", "uid", b"uid", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

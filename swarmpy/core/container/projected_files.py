@@ -122,7 +122,7 @@ def _files(
             data,
             reference.uid,
             reference.gid,
-            reference.mode or MODE,
+            reference.mode or (0 if reference.no_permissions else MODE),
             directory,
             is_live(reference),
             kind == "secret",

@@ -170,7 +170,7 @@ def wanted_stopped(task: Task) -> bool:
 
 def grace_of(container: ContainerSpec) -> float:
     """Return how many seconds a container has to end once it is asked to."""
-    return container.stop_grace_s or DEFAULT_GRACE_S
+    return container.stop_grace_s or (0.0 if container.no_stop_grace else DEFAULT_GRACE_S)
 
 
 def wait_for_mounts(task: Task, seen: Seen, now_ms: int) -> Step | None:

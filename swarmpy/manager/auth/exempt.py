@@ -123,7 +123,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "name command args environment working_dir mounts health_check stop_signal "
             "stop_grace_s read_only init tty startup_probe readiness_probe liveness_probe "
             "post_start pre_stop limits reservations environment_from pull_policy device_requests "
-            "stdin_open host dns stdin_once expands"
+            "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace"
         ),
         "CronJobSpec": (
             "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
@@ -140,7 +140,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ExecClientFrame": "start input",
         "ExecInput": "stdin end",
         "ExecRequest": "id argv tty stdin",
-        "FileReference": "target uid gid mode key on_change optional",
+        "FileReference": "target uid gid mode key on_change optional no_permissions",
         "GrpcAction": "port service",
         "HeaderChange": "request response",
         "HeaderMatch": "name value regex",

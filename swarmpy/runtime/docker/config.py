@@ -177,7 +177,7 @@ def plan_container(
     first = next(iter(endpoints), "none" if spec.host.no_network else "bridge")
     body: Json = {
         "Image": spec.image,
-        "Entrypoint": list(spec.command) or None,
+        "Entrypoint": list(spec.command) or ([] if spec.no_entrypoint else None),
         "Cmd": list(spec.args) or None,
         "Env": [
             f"{key}={value}"

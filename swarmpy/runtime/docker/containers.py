@@ -56,6 +56,12 @@ def image_user(client: APIClient, image: str) -> str:
     return str(found["Config"].get("User") or "")
 
 
+def image_entrypoint(client: APIClient, image: str) -> list[str] | None:
+    """Return the ENTRYPOINT of an image that the engine has; None if it sets none."""
+    found: Json = client.inspect_image(image)  # type: ignore[no-untyped-call]
+    return list(found["Config"].get("Entrypoint") or ()) or None
+
+
 def create(client: APIClient, plan: ContainerPlan) -> str | None:
     """Create and connect a container; return its id, or None when its image is not here."""
     try:
@@ -313,6 +319,11 @@ class Containers:
                     "inspect an image", lambda c: image_user(c, image.reference)
                 )
                 plan.body["User"] = non_root_user(spec, user)
+            if spec.no_args and not spec.args and plan.body["Entrypoint"] is None:
+                # The engine drops the image's CMD only if the request sets an entrypoint.
+                plan.body["Entrypoint"] = await self._engine.ask(
+                    "inspect an image", lambda c: image_entrypoint(c, image.reference)
+                )
         if await self._create(task, name, plan) is None:
             raise EngineUnavailable(f"image {plan.body['Image']} was here and is gone again")
 
