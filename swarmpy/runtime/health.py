@@ -35,8 +35,8 @@ def schedule_of(check: HealthCheck) -> Schedule | None:
     match list(check.test):
         case ["CMD", *argv] if argv:
             words = tuple(argv)
-        case ["CMD-SHELL", line]:
-            words = ("/bin/sh", "-c", line)
+        case ["CMD-SHELL", *argv] if argv:
+            words = ("/bin/sh", "-c", *argv)
         case _:
             return None
     interval_s = check.interval_s or INTERVAL_S

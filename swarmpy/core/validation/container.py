@@ -218,7 +218,7 @@ def _check_health(check: HealthCheck, faults: Faults) -> None:
     fits = (
         (kind == "NONE" and not rest)
         or (kind == "CMD" and rest and rest[0])
-        or (kind == "CMD-SHELL" and len(rest) == 1 and rest[0])
+        or (kind == "CMD-SHELL" and rest and rest[0])
         or (not check.test and check.ListFields())  # the image's own test, at other times
     )
     if not fits:
