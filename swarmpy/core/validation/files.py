@@ -55,7 +55,7 @@ def check_volume(spec: VolumeSpec, faults: Faults) -> None:
             faults.add(field, "is delete", expected, "remove it, or change the scope")
 
 
-DATA_MAX_BYTES = 500 * 1024
+DATA_MAX_BYTES = 1024 * 1024
 """Of all keys together: it is kept by every manager, and goes into one entry of the log."""
 KEYS_MAX = 1000
 _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")

@@ -62,7 +62,7 @@ def test_networks(spec: NetworkSpec, fault: str) -> None:
 @pytest.mark.parametrize("make", [ConfigSpec, SecretSpec])
 def test_data_has_a_limit(make: type[ConfigSpec | SecretSpec]) -> None:
     validate_config(make(name="a", data=b"x" * DATA_MAX_BYTES))
-    with pytest.raises(InvalidInput, match="data: has 512001 bytes, expected at most 512000"):
+    with pytest.raises(InvalidInput, match="data: has 1048577 bytes, expected at most 1048576"):
         validate_config(make(name="a", data=b"x" * (DATA_MAX_BYTES + 1)))
 
 
