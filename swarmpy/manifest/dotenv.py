@@ -1,4 +1,4 @@
-"""Reads `.env` and `env_file` files: NAME=value lines, quotes, comments.
+"""Parses env files: Compose's format for `.env` and `env_file`, and the raw format.
 
 Source: https://docs.docker.com/compose/how-tos/environment-variables/variable-interpolation/
 """
@@ -6,69 +6,171 @@ Source: https://docs.docker.com/compose/how-tos/environment-variables/variable-i
 from __future__ import annotations
 
 import re
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from dataclasses import dataclass
+from typing import cast
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.interpolate import Expander, InterpolationError
+from swarmpy.manifest.limits import ExpansionBudget
+from swarmpy.manifest.problems import Problems, printable
+from swarmpy.manifest.tree import Place
 
-_LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*(?:=\s*(.*))?")
-_LINE_BREAK = re.compile(r"\r\n?|\n")
-_AFTER_QUOTE = re.compile(r"\s*(?:(?:#|//).*)?")
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
+_BLANKS = " \t\v\f\r\x85\xa0"
+_WHITESPACE = f"{_BLANKS}\n\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(
+    map(chr, range(0x2000, 0x200B))
+)
+"""Unicode white space. `str.strip` and `\\s` would also match U+001C to U+001F."""
+_SKIPPED = re.compile(rf"(?:[{_WHITESPACE}]++|#[^\n]*+)*+")
+_NAME = re.compile(
+    rf"(?:export[ \t\n\f\r]++[{_BLANKS}]*+)?+([\w.\[\]{_BLANKS}-]*+)(?:([=:])[{_BLANKS}]*+|\n|\Z)"
+)
+_QUOTED = {
+    quote: re.compile(rf"{quote}((?:[^{quote}\\]++|\\.)*+){quote}", re.DOTALL) for quote in "'\""
+}
+_SLASH_COMMENT = re.compile(r"[ \t]*//[^\n]*")
+_ESCAPE = re.compile(r"\\(0[0-9]{0,3}|.)", re.DOTALL)
+_ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True))
+
+
+@dataclass(frozen=True, slots=True)
+class _Assignment:
+    place: Place
+    name: str
+    value: str | None
+    """Without its quotes, but with its escapes. None for a name without a value."""
+    quote: str = ""
+    follows_quote: bool = False
+    """True if it starts on the line on which a quoted value ends."""
 
 
 def read_dotenv(text: str, file: str) -> dict[str, str | None]:
-    """Return name -> value; None for a bare NAME, which means "as it is outside".
+    """Return name -> value without substituting variables; None for a name without a value.
 
     Raises:
-        InvalidManifest: naming the line that is none of these.
+        InvalidManifest: a line is invalid.
     """
-    found: dict[str, str | None] = {}
-    for number, raw in enumerate(_lines(text), 1):
-        line = raw.strip()
-        if not line or line.startswith("#"):
+    return {entry.name: _unescape(entry, dollar="$") for entry in _parse(text, file)}
+
+
+def load_dotenv(
+    text: str,
+    file: str,
+    values: dict[str, str],
+    outer: Mapping[str, str],
+    *,
+    problems: Problems,
+    budget: ExpansionBudget,
+) -> None:
+    """Add the variables of an env file to `values`, substituting references as Compose does.
+
+    A reference is looked up in `outer`, then in `values`. A name without a value is copied from
+    `outer` if it is set there.
+
+    Raises:
+        InvalidManifest: a line is invalid, a required variable is not set, or a limit is exceeded.
+    """
+    expander = Expander(layered(outer, values), problems, budget)
+    for entry in _parse(text, file):
+        value = _unescape(entry, dollar="$$")
+        budget.charge(entry.place, values=2)
+        if value is None:
+            if entry.follows_quote:
+                what = "the text after the closing quote is not part of the value"
+                problems.warn(entry.place, "env file", what)
+            if entry.name in outer:
+                values[entry.name] = outer[entry.name]
             continue
-        match = _LINE.fullmatch(line)
-        if match is None:
-            raise InvalidManifest(f"{file}:{number}:1: expected NAME=value, found {line[:40]!r}")
-        found[match[1]] = None if match[2] is None else _value(match[2], file, number)
-    return found
+        if not entry.quote and ("\r" in value or value.startswith("#")):
+            part = "a carriage return" if "\r" in value else "the text from # on"
+            problems.warn(entry.place, entry.name, f"{part} is part of the value")
+        try:
+            is_literal = entry.quote == "'" or "$" not in value
+            expanded = value if is_literal else expander.expand(value, entry.place, entry.name)
+        except InterpolationError as error:
+            raise InvalidManifest(printable(f"{entry.place} {entry.name}: {error}")) from None
+        values[entry.name] = expanded
+
+
+def layered(*layers: Mapping[str, str]) -> Mapping[str, str]:
+    """Return a live view of several mappings, in which the first one with a key wins."""
+    return ChainMap(*cast("tuple[MutableMapping[str, str], ...]", layers))
 
 
 def read_raw(text: str, file: str) -> dict[str, str | None]:
-    """Return name -> value as it stands, quotes and all; a bare NAME is None.
+    """Return name -> value verbatim, including any quotes; None for a name without a value.
 
     Raises:
-        InvalidManifest: naming the line that begins with no name.
+        InvalidManifest: a line has no name.
     """
-    found: dict[str, str | None] = {}
-    for number, line in enumerate(_lines(text), 1):
-        name, equals, value = line.partition("=")
-        if not line.strip() or line.startswith("#"):
+    values: dict[str, str | None] = {}
+    for number, raw_line in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
+        line = raw_line.removesuffix("\r").lstrip(_WHITESPACE)
+        if not line or line.startswith("#"):
             continue
-        if not name.strip():
-            raise InvalidManifest(f"{file}:{number}:1: expected NAME=value, found {line[:40]!r}")
-        found[name.strip()] = value if equals else None
-    return found
+        name, equals, value = line.partition("=")
+        if not name:
+            raise _invalid_line(Place(file, number, 1), line)
+        values[name.strip()] = value if equals else None
+    return values
 
 
-def _lines(text: str) -> list[str]:
-    """Split at CR and LF only: `str.splitlines` also splits values at form feeds and U+2028."""
-    return _LINE_BREAK.split(text.removeprefix("\ufeff"))
+def _parse(text: str, file: str) -> Iterator[_Assignment]:
+    text = text.removeprefix("\ufeff")
+    position, line, counted = 0, 1, 0
+    quote_end = None
+    while (start := _skip(_SKIPPED.match, text, position)) < len(text):
+        line, counted = line + text.count("\n", counted, start), start
+        place = Place(file, line, 1)
+        follows_quote = quote_end is not None and "\n" not in text[quote_end:start]
+        match = _NAME.match(text, start)
+        name = match[1].rstrip(_WHITESPACE) if match else ""
+        if follows_quote and not (match and name and (match[2] or match[0].endswith("\n"))):
+            what = "unexpected text after the closing quote, quote the whole value"
+            raise InvalidManifest(printable(f"{place}: {what}"))
+        if not match or not name or " " in name:
+            raise _invalid_line(place, text[start : start + 40].partition("\n")[0])
+        position, quote_end = match.end(), None
+        quote = text[position : position + 1]
+        if not match[2]:
+            yield _Assignment(place, name, None, follows_quote=follows_quote)
+        elif quote in _QUOTED:
+            quoted = _QUOTED[quote].match(text, position)
+            if quoted is None:
+                raise InvalidManifest(
+                    printable(f"{place}: the value of {name} has no closing {quote}")
+                )
+            position = quote_end = _skip(_SLASH_COMMENT.match, text, quoted.end())
+            yield _Assignment(place, name, quoted[1], quote)
+        else:
+            end = text.find("\n", position)
+            end = len(text) if end < 0 else end
+            yield _Assignment(
+                place, name, text[position:end].partition(" #")[0].rstrip(_WHITESPACE)
+            )
+            position = end
 
 
-def _value(text: str, file: str, number: int) -> str:
-    quote = text[:1]
-    if quote not in {'"', "'"}:
-        return re.split(r"\s#", text, maxsplit=1)[0].strip()
-    end = 1
-    while end < len(text) and text[end] != quote:
-        end += 2 if quote == '"' and text[end] == "\\" else 1
-    if end >= len(text):
-        raise InvalidManifest(f"{file}:{number}:1: a {quote} has no end on its line")
-    if not _AFTER_QUOTE.fullmatch(text, end + 1):
-        raise InvalidManifest(
-            f"{file}:{number}:1: unexpected text after the closing {quote}, quote the whole value"
-        )
-    inner = text[1:end]
-    if quote == "'":
-        return inner
-    return re.sub(r"\\(.)", lambda found: _ESCAPES.get(found[1], found[0]), inner)
+def _skip(match_at: Callable[[str, int], re.Match[str] | None], text: str, position: int) -> int:
+    match = match_at(text, position)
+    return match.end() if match else position
+
+
+def _invalid_line(place: Place, line: str) -> InvalidManifest:
+    return InvalidManifest(printable(f"{place}: expected NAME=value, found {line[:40]!r}"))
+
+
+def _unescape(entry: _Assignment, dollar: str) -> str | None:
+    """Return the value with its escapes resolved. An escaped dollar sign becomes `dollar`."""
+
+    def replace(match: re.Match[str]) -> str:
+        escaped = match[1]
+        if entry.quote == "'":
+            return "'" if escaped == "'" else match[0]
+        if escaped.startswith("0"):
+            is_byte = re.fullmatch("0[0-3][0-7]{2}", escaped)
+            return chr(int(escaped, 8)) if is_byte else f"\\{escaped[1:]}"
+        return dollar if escaped == "$" else _ESCAPES.get(escaped, match[0])
+
+    return _ESCAPE.sub(replace, entry.value) if entry.quote and entry.value else entry.value

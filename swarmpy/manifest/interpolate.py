@@ -1,6 +1,6 @@
-"""Puts variables into a manifest, as Compose does: ${NAME:-default}, nested, $$ for a dollar.
+"""Compose's variable interpolation: $NAME, ${NAME:-default} with nesting, and $$ for a dollar.
 
-A dollar that begins neither stays what it is: $(date), 5$.
+Any other dollar sign is literal, as in $(date) and 5$. Substituted text is never parsed again.
 
 Source: https://github.com/compose-spec/compose-spec/blob/main/12-interpolation.md
 """
@@ -10,129 +10,183 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from swarmpy.manifest.compose.typed_scalars import canonical_form
+from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.scalars import is_null
-from swarmpy.manifest.tree import Entry, Fields, Items, Scalar, Value
+from swarmpy.manifest.text_file import is_unicode
+from swarmpy.manifest.tree import Entry, Fields, Items, Place, Scalar, TypedScalar, Value
 
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_OPERATORS = (":-", ":?", ":+", "-", "?", "+")
-NESTING_MAX = 16
+NESTING_MAX = 64
+_NAME = "[A-Za-z_][A-Za-z0-9_]*"
+_REFERENCE = re.compile(
+    rf"\$(?:(?P<dollar>\$)|(?P<bare>{_NAME})|\{{(?P<braced>{_NAME})?(?P<operator>\}}|:?[-+?])?)"
+)
+_BRACE = re.compile(r"\{.?|\}|\n")
+_ESCAPE_HINT = "write $$ for a literal dollar sign"
 
 
-class _Fault(Exception):
-    """Why one text cannot be interpolated."""
+class InterpolationError(Exception):
+    """A string has invalid variable syntax, or a required variable is not set."""
+
+
+class Expander:
+    """Substitutes variables in strings. Warnings about unset variables go to `problems`."""
+
+    def __init__(
+        self, variables: Mapping[str, str], problems: Problems, budget: ExpansionBudget
+    ) -> None:
+        self._variables = variables
+        self._problems = problems
+        self._budget = budget
+
+    def expand(self, text: str, place: Place, path: str) -> str:
+        """Return `text` with its variables substituted.
+
+        Raises:
+            InterpolationError: invalid syntax, or a required variable is not set.
+            InvalidManifest: the budget is exhausted.
+        """
+        unset: dict[str, None] = {}
+        expanded = self._expand(text, place, unset, 0)
+        for name in unset:
+            self._problems.suspect(
+                place, path, f"variable {name} is not set, using an empty string"
+            )
+        return expanded
+
+    def _expand(self, text: str, place: Place, unset: dict[str, None], depth: int) -> str:
+        if depth > NESTING_MAX:
+            raise InterpolationError(f"variables are nested deeper than {NESTING_MAX} levels")
+        parts, position = [], 0
+        while match := _REFERENCE.search(text, position):
+            parts.append(text[position : match.start()])
+            position = match.end()
+            if match["dollar"]:
+                parts.append("$")
+                continue
+            name, operator = _parse_reference(match)
+            value = self._lookup(name, place)
+            if not operator:
+                if value is None:
+                    unset[name] = None
+                parts.append(value or "")
+                continue
+            end = _closing_brace(text, position)
+            argument, position = text[position:end], end + 1
+            is_set = bool(value) if operator.startswith(":") else value is not None
+            if is_set != operator.endswith("+"):  # the argument is not used, so not evaluated
+                parts.append(value or "")
+                continue
+            argument = self._expand(argument, place, unset, depth + 1)
+            if operator.endswith("?"):
+                state = "not set" if value is None else "empty"
+                raise InterpolationError(
+                    f"variable {name} is {state}: {argument or 'it is required'}"
+                )
+            parts.append(argument)
+        return "".join((*parts, text[position:]))
+
+    def _lookup(self, name: str, place: Place) -> str | None:
+        value = self._variables.get(name)
+        self._budget.charge(place, 1, len(value or ""))
+        if value and not is_unicode(value):
+            raise InterpolationError(f"the value of variable {name} is not UTF-8")
+        return value
+
+
+def _parse_reference(match: re.Match[str]) -> tuple[str, str]:
+    """Return the variable's name and the operator, which is "" for $NAME and ${NAME}."""
+    text = match.string
+    if match["bare"]:
+        return match["bare"], ""
+    if not match["braced"]:
+        raise InterpolationError(f"no variable name after ${{ in {text!r}, {_ESCAPE_HINT}")
+    if match["operator"]:
+        return match["braced"], match["operator"].removesuffix("}")
+    if match.end() == len(text):
+        raise _unclosed(text)
+    raise InterpolationError(
+        f"{match[0]} is followed by {text[match.end()]!r}, expected one of }} :- - :? ? :+ +"
+    )
+
+
+def _closing_brace(text: str, start: int) -> int:
+    """Return the index of the brace that closes the argument at `start`, on the same line.
+
+    As in Compose, braces nest, the character after a `{` is not counted, and an unbalanced
+    argument extends to the last `}` of the line.
+    """
+    depth, end = 1, len(text)
+    for brace in _BRACE.finditer(text, start):
+        if brace[0] == "\n":
+            end = brace.start()
+            break
+        depth += -1 if brace[0] == "}" else 1
+        if depth == 0:
+            return brace.start()
+    last = text.rfind("}", start, end)
+    if last < 0:
+        raise _unclosed(text)
+    return last
+
+
+def _unclosed(text: str) -> InterpolationError:
+    return InterpolationError(f"${{ has no closing }} in {text!r}, {_ESCAPE_HINT}")
 
 
 def interpolate(
-    value: Value, environment: Mapping[str, str], problems: Problems, path: str = ""
+    value: Value,
+    environment: Mapping[str, str],
+    problems: Problems,
+    path: str = "",
+    budget: ExpansionBudget | None = None,
 ) -> Value:
-    """Return the tree with every variable in its values replaced; keys stay as they are."""
-    match value:
-        case Scalar(place, text, plain):
-            if "$" not in text:
-                return value
-            reading = _Text(text, environment)
-            try:
-                found = reading.all()
-            except _Fault as fault:
-                problems.add(place, path, str(fault))
-                return value
-            for name in reading.unset:
-                problems.suspect(place, path, f"variable {name} is not set: nothing stands for it")
-            return Scalar(place, found, plain and not is_null(found))  # "" and "null" are text
-        case Items(place, items):
-            return Items(
-                place,
-                tuple(
-                    interpolate(item, environment, problems, f"{path}[{number}]")
-                    for number, item in enumerate(items)
-                ),
-            )
-        case Fields(place, entries):
-            return Fields(
-                place,
-                {
-                    key: Entry(
-                        entry.key_place,
-                        interpolate(
-                            entry.value, environment, problems, f"{path}.{key}" if path else key
-                        ),
-                        entry.mark,
-                    )
-                    for key, entry in entries.items()
-                },
-            )
+    """Substitute variables in all values of a Compose tree; keys are not interpolated.
+
+    Unquoted numbers, booleans and dates outside of `x-` extensions become `TypedScalar`s.
+    """
+    expander = Expander(environment, problems, budget or ExpansionBudget())
+    return _TreeInterpolator(expander, problems).visit(value, path, typed=True)
 
 
-class _Text:
-    """One text, read from left to right."""
+class _TreeInterpolator:
+    """Visits each subtree that aliases share only once, and keeps it shared in the result."""
 
-    def __init__(self, text: str, environment: Mapping[str, str]) -> None:
-        self._text = text
-        self._environment = environment
-        self._at = 0
-        self.unset: list[str] = []
-        """Variables without a value and without a default."""
+    def __init__(self, expander: Expander, problems: Problems) -> None:
+        self._expander = expander
+        self._problems = problems
+        self._results: dict[tuple[int, bool], Value] = {}
 
-    def all(self) -> str:
-        return self._until(end="", depth=0)
+    def visit(self, value: Value, path: str, *, typed: bool) -> Value:
+        if isinstance(value, Scalar) and "$" not in value.text:
+            if typed and value.plain and (canonical := canonical_form(value.text)) != value.text:
+                return TypedScalar(value.place, value.text, plain=True, canonical=canonical)
+            return value
+        key = id(value), typed
+        if key not in self._results:
+            self._results[key] = self._rebuild(value, path, typed=typed)
+        return self._results[key]
 
-    def _until(self, end: str, depth: int) -> str:
-        """Return what stands before `end`, replaced, and step past it."""
-        if depth > NESTING_MAX:
-            raise _Fault(f"variables nested deeper than {NESTING_MAX}")
-        out: list[str] = []
-        while self._at < len(self._text):
-            char = self._text[self._at]
-            self._at += 1
-            if end and char == end:
-                return "".join(out)
-            out.append(self._dollar(depth) if char == "$" else char)
-        if end:
-            raise _Fault(f"${{ without its }} in {self._text!r}, write $$ for a dollar sign")
-        return "".join(out)
-
-    def _dollar(self, depth: int) -> str:
-        rest = self._text[self._at :]
-        if rest.startswith("$"):
-            self._at += 1
-            return "$"
-        braced = rest.startswith("{")
-        name = _NAME.match(rest, 1 if braced else 0)
-        if name is None and not braced:
-            return "$"
-        if name is None:
-            raise _Fault(f"no name after ${{ in {self._text!r}, write $$ for a dollar sign")
-        self._at += name.end()
-        if not braced:
-            return self._plain(name[0])
-        return self._braced(name[0], depth)
-
-    def _plain(self, name: str) -> str:
-        if name not in self._environment:
-            self.unset.append(name)
-        return self._environment.get(name, "")
-
-    def _braced(self, name: str, depth: int) -> str:
-        rest = self._text[self._at :]
-        found = self._environment.get(name)
-        if rest.startswith("}"):
-            self._at += 1
-            return self._plain(name)
-        operator = next((op for op in _OPERATORS if rest.startswith(op)), None)
-        if not rest:
-            raise _Fault(f"${{ without its }} in {self._text!r}, write $$ for a dollar sign")
-        if operator is None:
-            raise _Fault(f"${{{name} is followed by {rest[:1]!r}, expected one of :- - :? ? :+ +")
-        self._at += len(operator)
-        word = self._until("}", depth + 1)
-        there = bool(found) if operator.startswith(":") else found is not None
-        match operator[-1]:
-            case "-":
-                return (found or "") if there else word
-            case "+":
-                return word if there else ""
-            case _:
-                if not there:
-                    raise _Fault(f"variable {name} is not set: {word or 'it is required'}")
-                return found or ""
+    def _rebuild(self, value: Value, path: str, *, typed: bool) -> Value:
+        match value:
+            case Scalar(place, text):
+                try:
+                    return Scalar(place, self._expander.expand(text, place, path), plain=False)
+                except InterpolationError as error:
+                    self._problems.add(place, path, str(error))
+                    return value
+            case Items(place, items):
+                visited = (
+                    self.visit(item, f"{path}[{index}]", typed=typed)
+                    for index, item in enumerate(items)
+                )
+                return Items(place, tuple(visited))
+            case Fields(place, entries):
+                rebuilt = dict(entries)
+                for key, entry in entries.items():
+                    is_extension = key.startswith("x-") and isinstance(entry.value, Fields)
+                    inner_path = f"{path}.{key}" if path else key
+                    inner = self.visit(entry.value, inner_path, typed=typed and not is_extension)
+                    if inner is not entry.value:
+                        rebuilt[key] = Entry(entry.key_place, inner, entry.mark)
+                return Fields(place, rebuilt)

@@ -19,6 +19,8 @@ _INCOMPATIBLE = re.compile(
 
 def json_as_yaml(text: str) -> str:
     """Return YAML for one or more JSON objects, and any other text unchanged."""
+    if text.isascii() and "\\u" not in text and "\x7f" not in text:
+        return text
     return _INCOMPATIBLE.sub(_escape, text) if _is_json(text.removeprefix("\ufeff")) else text
 
 

@@ -1,4 +1,4 @@
-"""From files to a stack: YAML -> one tree -> variables -> StackSpec, all faults at once."""
+"""Loads Compose files into a StackSpec, and reports all of their errors at once."""
 
 from __future__ import annotations
 
@@ -8,15 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild, wanted
+from swarmpy.core.validation.stack import STACK_MAX_BYTES
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
 from swarmpy.manifest.compose.project import read_project
-from swarmpy.manifest.compose.sources import Scope, Sources, own_variables
-from swarmpy.manifest.problems import Problems
-from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.compose.sources import Scope, Sources
+from swarmpy.manifest.dotenv import layered
+from swarmpy.manifest.interpolate import interpolate
+from swarmpy.manifest.problems import Problems, printable
+from swarmpy.manifest.reader import Reader, is_nothing
+from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import Elsewhere
-from swarmpy.manifest.tree import Fields, Scalar, Value
+from swarmpy.manifest.tree import Scalar, child
 from swarmpy.pb.specs_pb2 import StackSpec
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
@@ -28,9 +32,9 @@ PROFILES_VARIABLE = "COMPOSE_PROFILES"
 class LoadedStack:
     spec: StackSpec
     warnings: list[str]
-    """`file:line:col path: message`, for people; none of them stops a deployment."""
+    """Messages of the form `file:line:col path: message`. They do not stop a deployment."""
     builds: list[ImageBuild]
-    """Images that its containers run, and that are to be made first."""
+    """Images that must be built before the stack is deployed."""
 
 
 def load_stack(
@@ -43,43 +47,53 @@ def load_stack(
 ) -> LoadedStack:
     """Return the stack that one or more Compose files describe.
 
-    Later files are laid over earlier ones. Variables come from `environment`, then from `.env`
-    beside the first file. `name` wins over the file's own. Services with profiles are left out
-    but for those of `profiles`, or of the variable COMPOSE_PROFILES. `elsewhere` gives the labels
-    of services that run already: a file may name middlewares of Traefik that they define.
+    Later files override earlier ones. Variables come from `environment`, then from the `.env`
+    next to the first file. `name` overrides the file's `name`. A service with profiles is included
+    only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES. `elsewhere` returns
+    the labels of services that are already deployed, whose Traefik middlewares a file may use.
 
     Raises:
-        InvalidManifest: every fault with its place.
-        InvalidInput: no file, or no name.
+        InvalidManifest: with every error and its position.
+        InvalidInput: there is no file, or no valid stack name.
     """
     if not paths:
-        raise InvalidInput("no manifest was given", remedy="-c FILE")
+        raise InvalidInput("no Compose file was given", remedy="-c FILE")
     directory = paths[0].absolute().parent
-    variables = {**own_variables(directory), **environment}
-    name = name or variables.get(NAME_VARIABLE)
-    if name:
-        variables[NAME_VARIABLE] = name
     problems = Problems()
     sources = Sources(problems)
+    decoded = {key: from_system(value) for key, value in environment.items()}
+    variables = sources.with_default_env_file(directory, decoded)
+    stack = name or variables.get(NAME_VARIABLE) or _declared_name(paths, variables, sources)
+    variables = layered({NAME_VARIABLE: stack}, variables)
     tree = read_project(paths, Scope(directory, variables), sources)
-    stack = name or _own_name(tree)
     if not _NAME.fullmatch(stack):
         raise InvalidInput(
-            f"stack name {stack!r}: expected 1 to 63 letters, digits, - and _",
-            remedy="give one: swarmpy stack deploy -c FILE NAME",
+            printable(f"invalid stack name {stack!r}: expected 1 to 63 letters, digits, - and _"),
+            remedy="pass a name: swarmpy stack deploy -c FILE NAME",
         )
-    asked = frozenset(profiles or filter(None, variables.get(PROFILES_VARIABLE, "").split(",")))
-    context = Context(stack, sources.directories, variables, asked, problems, elsewhere)
+    active = profiles or filter(
+        None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))
+    )
+    context = Context(stack, sources.scopes, sources.budget, frozenset(active), problems, elsewhere)
     file = Reader(tree, "", problems)
     spec = read_stack(file, context)
     if problems.is_clean:
         check_spec(spec, file, context)
     problems.raise_if_any()
-    if not context.written_secrets:  # whoever may read a stack may read its source
+    if not context.inline_secrets:  # anyone who can read a stack can read its source
         spec.source = "\n---\n".join(sources.texts.values())
-    return LoadedStack(spec, problems.warnings, wanted(context.builds, spec))
+        if spec.ByteSize() > STACK_MAX_BYTES:
+            spec.ClearField("source")
+            problems.warn(file.place, "top level", "the file's text is too large to be stored")
+    return LoadedStack(spec, list(dict.fromkeys(problems.warnings)), wanted(context.builds, spec))
 
 
-def _own_name(tree: Value) -> str:
-    entry = tree.entries.get("name") if isinstance(tree, Fields) else None
-    return entry.value.text if entry and isinstance(entry.value, Scalar) else ""
+def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:
+    """Return the last top-level `name`. An invalid one is normalized as Compose does."""
+    name = ""
+    for path in paths:
+        for document in sources.parse(path):
+            if (value := child(document, "name")) and not is_nothing(value):
+                value = interpolate(value, variables, Problems())  # errors are reported later
+                name = value.text if isinstance(value, Scalar) else ""
+    return name if _NAME.fullmatch(name) else re.sub("[^a-z0-9_-]", "", name.lower()).lstrip("_-")

@@ -1,61 +1,100 @@
-"""Collects every fault of a manifest, so that people mend a file once."""
+"""Collects the errors and warnings of a manifest, so that all of them are reported at once."""
 
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from itertools import islice
 
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.tree import Place
 
-FAULTS_SHOWN = 50
-REMEDY = "nothing was deployed; mend the file and deploy again"
+ERRORS_SHOWN = 50
+ERRORS_MAX = 1000
+"""Loading stops at this many errors."""
+MESSAGE_MAX_CHARS = 1000
+CANDIDATES_MAX = 300
+"""No spelling suggestion is made among more names than this: it would be too slow."""
+REMEDY = "nothing was deployed; fix the file and deploy again"
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """Return "did you mean 'x'?" for the known word that is most alike; "" when none is."""
-    near = difflib.get_close_matches(word, list(known), n=1)
+    """Return "did you mean 'x'?" for the most similar known name, or "" if none is similar."""
+    candidates = list(islice(known, CANDIDATES_MAX + 1))
+    if len(candidates) > CANDIDATES_MAX or len(word) > MESSAGE_MAX_CHARS:
+        return ""
+    near = difflib.get_close_matches(word, candidates, n=1)
     return f"did you mean {near[0]!r}?" if near else ""
 
 
+def printable(message: str) -> str:
+    """Escape the control characters of a one-line message, and shorten it if it is very long."""
+    if len(message) > MESSAGE_MAX_CHARS:
+        half = MESSAGE_MAX_CHARS // 2
+        message = f"{message[:half]} ... {message[-half:]}"
+    if message.isprintable():
+        return message
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in message)
+
+
 class Problems:
-    """Faults stop the deployment; warnings do not."""
+    """Errors stop the deployment; warnings do not."""
 
     def __init__(self) -> None:
-        self._faults: list[tuple[Place, str]] = []
+        self._errors: set[tuple[Place, str]] = set()
         self.warnings: list[str] = []
-        self._suspects: list[str] = []
+        self._possible_causes: list[str] = []
+        self._tolerated_because = ""
 
     def add(self, place: Place, path: str, what: str, expected: str = "", remedy: str = "") -> None:
-        """Record `file:line:col path: what, expected, do this`."""
-        parts = [what]
-        if expected:
-            parts.append(f"expected {expected}")
-        if remedy:
-            parts.append(remedy)
-        self._faults.append((place, f"{place} {path}: {', '.join(parts)}"))
+        """Record the error `file:line:col path: what, expected ..., remedy`.
+
+        Raises:
+            InvalidManifest: ERRORS_MAX errors have been recorded.
+        """
+        message = ", ".join(filter(None, (what, expected and f"expected {expected}", remedy)))
+        if self._tolerated_because:
+            self.warn(place, path, f"{message} (ignored: {self._tolerated_because})")
+        else:
+            self._add_error(place, path, message)
 
     def unknown_key(self, place: Place, path: str, key: str, known: Iterable[str]) -> None:
-        self.add(place, path, f"unknown key {key!r}", remedy=nearest(key, known) or "remove it")
+        self._add_error(place, path, f"unknown key {key!r}, {nearest(key, known) or 'remove it'}")
+
+    def _add_error(self, place: Place, path: str, message: str) -> None:
+        self._errors.add((place, printable(f"{place} {path}: {message}")))
+        if len(self._errors) >= ERRORS_MAX:
+            self.raise_if_any()
 
     def warn(self, place: Place, path: str, message: str) -> None:
-        self.warnings.append(f"{place} {path}: {message}")
+        self.warnings.append(printable(f"{place} {path}: {message}"))
 
     def suspect(self, place: Place, path: str, message: str) -> None:
-        """Warn of what may be why something else is wrong: it is told with the faults."""
+        """Warn about a possible cause of errors. If there are errors, it is printed with them."""
         self.warn(place, path, message)
-        self._suspects.append(self.warnings[-1])
+        self._possible_causes.append(self.warnings[-1])
+
+    @contextmanager
+    def tolerate(self, reason: str) -> Iterator[None]:
+        """Turn errors other than unknown keys into warnings, unless `reason` is empty."""
+        previous, self._tolerated_because = self._tolerated_because, reason
+        try:
+            yield
+        finally:
+            self._tolerated_because = previous
 
     @property
     def is_clean(self) -> bool:
-        return not self._faults
+        return not self._errors
 
     def raise_if_any(self) -> None:
-        """Raise InvalidManifest with all faults, in the order of the file."""
-        if not self._faults:
+        """Raise InvalidManifest with all errors, in source order."""
+        if not self._errors:
             return
-        faults = sorted(set(self._faults))  # what an alias repeats is wrong once
-        lines = [line for _, line in faults[:FAULTS_SHOWN]]
-        if len(faults) > FAULTS_SHOWN:
-            lines.append(f"... and {len(faults) - FAULTS_SHOWN} more")
-        raise InvalidManifest("\n".join(lines + self._suspects[:FAULTS_SHOWN]), remedy=REMEDY)
+        lines = [line for _, line in sorted(self._errors)[:ERRORS_SHOWN]]
+        if len(self._errors) > ERRORS_SHOWN:
+            at_least = "at least " if len(self._errors) >= ERRORS_MAX else ""
+            lines.append(f"... and {at_least}{len(self._errors) - ERRORS_SHOWN} more")
+        lines += self._possible_causes[:ERRORS_SHOWN]
+        raise InvalidManifest("\n".join(lines), remedy=REMEDY)

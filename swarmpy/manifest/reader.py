@@ -10,7 +10,17 @@ from typing import TypeVar
 
 from swarmpy.manifest import scalars, units
 from swarmpy.manifest.problems import Problems, nearest
-from swarmpy.manifest.tree import Entry, Fields, Items, Place, Scalar, Value, kind_of
+from swarmpy.manifest.tree import (
+    Entry,
+    Fields,
+    Items,
+    Place,
+    Scalar,
+    TypedScalar,
+    Value,
+    canonical_text,
+    kind_of,
+)
 from swarmpy.pb.types_pb2 import Budget
 
 T = TypeVar("T")
@@ -58,15 +68,20 @@ class Reader:
     # Scalars
 
     def text(self, key: str, default: str = "") -> str:
-        return self.scalar(key, "text", lambda text: text, default)
+        value = self.value(key)
+        if isinstance(value, Scalar):
+            return value.text
+        return self.scalar(key, "text", str, default)
 
-    def integer(self, key: str, default: int = 0, *, least: int = 0) -> int:
+    def integer(
+        self, key: str, default: int = 0, *, least: int = 0, most: int = INTEGER_MAX
+    ) -> int:
         number = self.scalar(key, "a whole number", scalars.as_integer, default)
         if number < least:
             self.fault(key, f"{number} is too small", f"{least} or more")
             return default
-        if number > INTEGER_MAX:
-            self.fault(key, f"{number} is too large", f"{INTEGER_MAX} at most")
+        if number > most:
+            self.fault(key, f"{number} is too large", f"{most} at most")
             return default
         return number
 
@@ -75,6 +90,9 @@ class Reader:
         if number < 0:
             self.fault(key, f"{number:g} is too small", "0 or more")
             return default
+        if number > INTEGER_MAX:
+            self.fault(key, f"{number:g} is too large", f"{INTEGER_MAX} at most")
+            return default
         return number
 
     def boolean(self, key: str, *, default: bool = False) -> bool:
@@ -82,7 +100,9 @@ class Reader:
         value = self.value(key)
         old = scalars.OLD_BOOLEANS.get(value.text.lower()) if isinstance(value, Scalar) else None
         if old is None or not isinstance(value, Scalar):
-            return self.scalar(key, "true or false", scalars.as_boolean, default)
+            return self.scalar(
+                key, "true or false", lambda text: scalars.as_boolean(text.lower()), default
+            )
         what = f"{value.text!r} is text in YAML 1.2, and taken for {str(old).lower()}"
         self.problems.warn(value.place, self.path_of(key), what)
         return old
@@ -107,7 +127,7 @@ class Reader:
         value = self.value(key)
         if value is None:
             return default
-        found = meaning(value.text) if isinstance(value, Scalar) else None
+        found = meaning(canonical_text(value)) if isinstance(value, Scalar) else None
         if found is None:
             what = repr(value.text) if isinstance(value, Scalar) else kind_of(value)
             self.fault(key, f"found {what}", expected)
@@ -191,6 +211,8 @@ class Reader:
         for key, entry in self._fields.entries.items():
             if is_nothing(entry.value):
                 found[key] = None
+            elif isinstance(entry.value, TypedScalar):
+                found[key] = converted_text(entry.value, self.path_of(key), self.problems)
             elif (text := as_text(entry.value, self.path_of(key), self.problems)) is not None:
                 found[key] = text
         return found
@@ -237,3 +259,10 @@ def as_text(value: Value, path: str, problems: Problems) -> str | None:
         return value.text
     problems.add(value.place, path, f"found {kind_of(value)}", "text")
     return None
+
+
+def converted_text(value: TypedScalar, path: str, problems: Problems) -> str:
+    """Return the string that Compose produces, with a warning: the change is rarely intended."""
+    what = f"unquoted {value.text} becomes {value.canonical!r}, quote it to keep it as written"
+    problems.warn(value.place, path, what)
+    return value.canonical

@@ -1,33 +1,94 @@
-"""Reads a manifest's text from its file, or from standard input as `-`."""
+"""Reads input files with a size limit, independently of the locale. `-` is standard input."""
 
 from __future__ import annotations
 
+import codecs
+import os
 import sys
-from contextlib import nullcontext
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.yaml_tree import BYTES_MAX
+from swarmpy.manifest.limits import INPUT_MAX_BYTES
+from swarmpy.manifest.problems import printable
 
 STDIN = Path("-")
+_BYTE_ORDER_MARKS = (
+    (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose mark is a prefix of this one
+    (codecs.BOM_UTF32_BE, "UTF-32"),
+    (codecs.BOM_UTF16_LE, "UTF-16"),
+    (codecs.BOM_UTF16_BE, "UTF-16"),
+)
 
 
 def name_of(path: Path) -> str:
-    """Return what faults call a file."""
-    return "stdin" if path == STDIN else str(path)
+    """Return the name of a file as it appears in messages."""
+    return "stdin" if path == STDIN else printable(from_system(str(path)))
 
 
-def read_text(path: Path) -> str:
-    """Return the text, and no more of it than shows that there is too much.
+def from_system(text: str) -> str:
+    """Decode a path or environment variable as UTF-8 if an ASCII locale left it undecoded."""
+    if text.isascii():
+        return text
+    try:
+        return text.encode(errors="surrogateescape").decode()
+    except UnicodeError:
+        return text
+
+
+def system_path(text: str) -> Path:
+    """Return a path that can be opened even if the locale cannot encode `text`."""
+    try:
+        os.fsencode(text)
+    except UnicodeEncodeError:
+        text = os.fsdecode(text.encode(errors="surrogateescape"))
+    return Path(text)
+
+
+def is_unicode(text: str) -> bool:
+    """Return False if `text` contains bytes that could not be decoded."""
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+def read_bytes(path: Path, limit: int = INPUT_MAX_BYTES, name: str = "") -> bytes:
+    """Return the content of a file. `name` replaces the path in error messages.
 
     Raises:
-        InvalidManifest: it cannot be read, or is no text.
+        InvalidManifest: the file cannot be read or is larger than `limit`.
     """
+    name = printable(name) or name_of(path)
     try:
-        with nullcontext(sys.stdin.buffer) if path == STDIN else path.open("rb") as file:
-            raw = file.read(BYTES_MAX + 1)
-        return raw.decode()
+        if path == STDIN:
+            data = sys.stdin.buffer.read(limit + 1)
+        else:
+            with path.open("rb") as file:
+                data = file.read(limit + 1)
     except OSError as error:
-        raise InvalidManifest(f"{path}: {error.strerror}") from None
+        raise InvalidManifest(f"{name}: {error.strerror}") from None
+    except ValueError:
+        raise InvalidManifest(f"{name}: invalid file name") from None
+    if len(data) > limit:
+        raise InvalidManifest(f"{name}: larger than {limit >> 20} MiB", remedy="split it")
+    return data
+
+
+def read_text(path: Path, name: str = "", *, strict: bool = True) -> str:
+    """Return the text of a UTF-8 file, or of a UTF-16 or UTF-32 file with a byte order mark.
+
+    Unless `strict`, bytes that are not UTF-8 are kept as surrogates; see `is_unicode`.
+
+    Raises:
+        InvalidManifest: the file cannot be read, is too large or is not text.
+    """
+    data = read_bytes(path, name=name)
+    encoding = next((codec for mark, codec in _BYTE_ORDER_MARKS if data.startswith(mark)), "UTF-8")
+    try:
+        return data.decode(encoding, "strict" if strict else "surrogateescape")
     except UnicodeDecodeError as error:
-        raise InvalidManifest(f"{name_of(path)}: byte {error.start} is not UTF-8") from None
+        raise InvalidManifest(
+            f"{printable(name) or name_of(path)}: byte {error.start} is not {encoding}",
+            remedy="save the file as UTF-8",
+        ) from None

@@ -1,4 +1,4 @@
-"""A manifest as a tree that knows where each value stands."""
+"""The syntax tree of a manifest. Every node records its position in the source file."""
 
 from __future__ import annotations
 
@@ -6,13 +6,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
-MARKS = ("!reset", "!override")
-"""The former takes the key away, the latter puts its value in the place of the whole other one."""
+RESET = "!reset"
+OVERRIDE = "!override"
+MARKS = (RESET, OVERRIDE)
+"""Compose's merge tags: `!reset` removes a key, `!override` replaces its value without merging."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Place:
-    """Lines and columns count from 1."""
+    """A source position. Lines and columns count from 1."""
 
     file: str
     line: int
@@ -27,11 +29,21 @@ class Scalar:
     place: Place
     text: str
     plain: bool
-    """Written without quotes, so that it may mean a number, a truth or nothing."""
+    """True if written without quotes, so that it can be a number, a boolean or null."""
+
+
+@dataclass(frozen=True, slots=True)
+class TypedScalar(Scalar):
+    """An unquoted number, boolean or date in a Compose file, in a non-canonical spelling."""
+
+    canonical: str
+    """The value as Compose prints it: "8" for 010, "1.1" for 1.10, "true" for True."""
 
 
 @dataclass(frozen=True, slots=True)
 class Items:
+    """A YAML sequence."""
+
     place: Place
     items: tuple[Value, ...]
 
@@ -44,11 +56,13 @@ class Entry:
     key_place: Place
     value: Value
     mark: str = ""
-    """How it is laid over another file's: one of MARKS, or "" to merge them."""
+    """The merge tag of the value: one of MARKS, or "" for a normal merge."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fields:
+    """A YAML mapping."""
+
     place: Place
     entries: Mapping[str, Entry]
 
@@ -60,7 +74,7 @@ Value: TypeAlias = Scalar | Items | Fields
 
 
 def kind_of(value: Value) -> str:
-    """Return what people call such a value."""
+    """Describe a value for an error message."""
     match value:
         case Scalar():
             return "text" if not value.plain else f"{value.text!r}" if value.text else "nothing"
@@ -68,3 +82,53 @@ def kind_of(value: Value) -> str:
             return "a list"
         case Fields():
             return "a mapping"
+
+
+def canonical_text(scalar: Scalar) -> str:
+    return scalar.canonical if isinstance(scalar, TypedScalar) else scalar.text
+
+
+def child(value: Value | None, key: str) -> Value | None:
+    """Return the value under `key`; None if it is absent or `value` is not a mapping."""
+    entry = value.entries.get(key) if isinstance(value, Fields) else None
+    return entry.value if entry else None
+
+
+def child_text(value: Value | None, key: str) -> str:
+    """Return the text of the scalar under `key`, or "" if there is none."""
+    found = child(value, key)
+    return found.text if isinstance(found, Scalar) else ""
+
+
+def scalars_in(value: Value | None) -> Iterator[Scalar]:
+    """Yield every scalar of a tree, except for mapping keys."""
+    match value:
+        case Scalar():
+            yield value
+        case Items():
+            for item in value:
+                yield from scalars_in(item)
+        case Fields():
+            for entry in value.entries.values():
+                yield from scalars_in(entry.value)
+
+
+class TreeSizes:
+    """Measures trees. A subtree that aliases share counts each time but is visited once."""
+
+    def __init__(self) -> None:
+        self._cache: dict[int, tuple[Value, tuple[int, int]]] = {}
+
+    def measure(self, value: Value) -> tuple[int, int]:
+        """Return the number of values, keys included, and the number of characters."""
+        if isinstance(value, Scalar):
+            return 1, len(value.text)
+        if id(value) not in self._cache:
+            if isinstance(value, Items):
+                sizes = [self.measure(item) for item in value.items]
+            else:
+                sizes = [self.measure(entry.value) for entry in value.entries.values()]
+                sizes.append((len(sizes), sum(map(len, value.entries))))
+            total = 1 + sum(size[0] for size in sizes), sum(size[1] for size in sizes)
+            self._cache[id(value)] = value, total  # the reference keeps the id unique
+        return self._cache[id(value)][1]

@@ -7,31 +7,39 @@ from math import inf
 
 from swarmpy.pb.types_pb2 import Budget
 
-_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(us|ms|s|m|h|d)")
-_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?", re.IGNORECASE)
-_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
+_DURATION_PART = re.compile(r"([0-9]++\.?+[0-9]*+|\.[0-9]++)(ns|[uµμ]s|ms|[smhdw])")
+_SECONDS = {
+    "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3,
+    "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0,
+}  # fmt: skip
+_DIGITS = "[0-9]++(?:_[0-9]++)*+"
+_SIZE = re.compile(
+    rf"\+?((?:{_DIGITS}\.?+(?:{_DIGITS})?|\.{_DIGITS})(?:e[-+]?[0-9]+)?)\s*([kmgtp]?)i?b?",
+    re.IGNORECASE | re.ASCII,
+)
+_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
+_PORT_RANGE = re.compile(r"\+?([0-9]{1,20})(?:-\+?([0-9]{1,20}))?")
 
 
 def duration_s(text: str) -> float | None:
-    """Return the seconds of "1h30m", "1.5s", "250ms" or "0"; None for anything else."""
-    if text == "0":
+    """Parse "1h30m", "1.5s", "250ms" or "0" into seconds; None if it is invalid or negative."""
+    text = text.removeprefix("+")
+    if text in {"0", "-0"}:
         return 0.0
     total, end = 0.0, 0
-    for part in _DURATION_PART.finditer(text):
-        if part.start() != end:
-            return None
+    while part := _DURATION_PART.match(text, end):
         total += float(part[1]) * _SECONDS[part[2]]
         end = part.end()
-    return total if end == len(text) and end else None
+    return total if 0 < end == len(text) and total < inf else None
 
 
 def size_bytes(text: str) -> int | None:
-    """Return the bytes of "512m", "1.5GiB" or "1048576" (powers of 1024); None otherwise."""
+    """Parse "512m", "1.5GiB" or "1048576" into bytes (powers of 1024); None if it is invalid."""
     match = _SIZE.fullmatch(text.strip())
     if match is None:
         return None
-    return int(float(match[1]) * 1024 ** _POWERS[match[2].lower()])
+    size = float(match[1]) * 1024 ** _POWERS[match[2].lower()]
+    return int(size) if size < 1 << 63 else None
 
 
 def ratio(text: str) -> float | None:
@@ -56,9 +64,9 @@ def budget(text: str) -> Budget | None:
 
 
 def port_range(text: str) -> range | None:
-    """Return the ports of "80" or "8000-8010"; None when they are none."""
-    first, dash, last = text.partition("-")
-    if not first.isdecimal() or (dash and not last.isdecimal()):
+    """Parse "80" or "8000-8010" into a range of ports; None if it is invalid."""
+    match = _PORT_RANGE.fullmatch(text)
+    if match is None:
         return None
-    ports = range(int(first), int(last if dash else first) + 1)
+    ports = range(int(match[1]), int(match[2] or match[1]) + 1)
     return ports if ports and ports[0] >= 1 and ports[-1] <= 65535 else None

@@ -1,168 +1,237 @@
-"""Reads YAML text into a tree with places. Limits keep a hostile file from costing much.
+"""Parses YAML into a tree with source positions, within the limits of `limits.py`.
 
-Source: YAML 1.2.2 (https://yaml.org/spec/1.2.2/); parsing events are PyYAML's (libyaml).
+Source: YAML 1.2.2 (https://yaml.org/spec/1.2.2/). The parser events come from PyYAML (libyaml).
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import base64
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 import yaml
 
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.json_text import json_as_yaml
-from swarmpy.manifest.problems import REMEDY, Problems
-from swarmpy.manifest.tree import MARKS, Entry, Fields, Items, Place, Scalar, Value
-from swarmpy.manifest.yaml_words import in_words
+from swarmpy.manifest.limits import INPUT_MAX_BYTES, WRITTEN_VALUES_MAX, ExpansionBudget
+from swarmpy.manifest.problems import REMEDY, Problems, printable
+from swarmpy.manifest.tree import MARKS, RESET, Entry, Fields, Items, Place, Scalar, Value
+from swarmpy.manifest.yaml_compat import hide_indicators, rename_anchors, restore_indicators
 
-BYTES_MAX = 1 << 20
+BYTES_MAX = INPUT_MAX_BYTES
 DEPTH_MAX = 64
-NODES_MAX = 100_000
-"""Of one document, counted after aliases are followed."""
 DOCUMENTS_MAX = 10_000
 
-_STRING_TAGS = {None, "!", "tag:yaml.org,2002:str"}
-_COLLECTION_TAGS = {None, "!", "tag:yaml.org,2002:seq", "tag:yaml.org,2002:map"}
-_PLAIN_TAGS = {f"tag:yaml.org,2002:{name}" for name in ("int", "float", "bool", "null")}
-_SCALAR_TAGS = _STRING_TAGS | _PLAIN_TAGS
+_CORE = "tag:yaml.org,2002:"
+_STRING_TAGS = {"!", f"{_CORE}str"}
+_PLAIN_TAGS = {_CORE + name for name in ("int", "float", "bool", "null", "timestamp", "merge")}
+_COLLECTION_TAGS = {None, "!", *(_CORE + name for name in ("seq", "map", "set", "omap", "pairs"))}
+_SYNTAX_ERRORS = {
+    "mapping values are not allowed in this context": (
+        "unexpected ': ', quote the value or check the indentation"
+    ),
+    "did not find expected key": "invalid indentation, or a missing quote",
+    "found unexpected end of stream": "a quoted string is not closed",
+    "did not find expected ',' or '}'": "missing } or comma",
+    "did not find expected ',' or ']'": "missing ] or comma",
+}
+"""Clearer replacements for libyaml's messages."""
 
 
 def read_yaml(text: str, file: str) -> Value:
-    """Return the only document of `text`. Raises InvalidManifest as `read_documents`, and when
-    there are several.
+    """Return the only document of `text`.
+
+    Raises:
+        InvalidManifest: as `read_documents`, or there are several documents.
     """
     documents = read_documents(text, file, most=1)
     return documents[0] if documents else Fields(Place(file, 1, 1), {})
 
 
-def read_documents(text: str, file: str, most: int = DOCUMENTS_MAX) -> list[Value]:
+def read_documents(
+    text: str, file: str, most: int = DOCUMENTS_MAX, *, lenient: Problems | None = None
+) -> list[Value]:
     """Return every document of `text`.
 
+    With `lenient`, accept what Compose does: an alias may refer to an earlier document, and an
+    unknown !tag is ignored, with a warning recorded there.
+
     Raises:
-        InvalidManifest: no YAML, too many documents, a duplicate key, or past a limit.
+        InvalidManifest: invalid YAML, a duplicate key, or a limit is exceeded.
     """
-    if len(text.encode()) > BYTES_MAX:
+    if len(text) > BYTES_MAX or (not text.isascii() and len(text.encode()) > BYTES_MAX):
         raise InvalidManifest(f"{file}: larger than {BYTES_MAX >> 20} MiB", remedy="split it")
+    text = text.removeprefix("\ufeff")
+    _check_value_count(text, file)
     text = json_as_yaml(text)
     try:
-        return _Builder(text, file).documents(most)
+        try:
+            return _Builder(text, file, lenient).documents(most)
+        except yaml.MarkedYAMLError as error:
+            if error.context not in {"while scanning an anchor", "while scanning an alias"}:
+                raise
+            return _Builder(rename_anchors(text), file, lenient).documents(most)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         place = Place(file, mark.line + 1, mark.column + 1) if mark else Place(file, 1, 1)
-        problem = error.problem or error.context or "it is no YAML"
-        what = in_words(problem, text, mark) if mark else problem
+        problem = error.problem or error.context or "invalid YAML"
+        what = _explain(problem, text[mark.index :][:1] if mark else "")
+        raise InvalidManifest(printable(f"{place}: {what}"), remedy=REMEDY) from None
+    except yaml.reader.ReaderError as error:
+        before = text.encode()[: error.position].decode(errors="ignore")
+        place = Place(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
+        what = f"control character U+{error.character:04X} is not allowed in YAML, remove it"
         raise InvalidManifest(f"{place}: {what}", remedy=REMEDY) from None
-    except yaml.YAMLError as error:
-        raise InvalidManifest(f"{file}: {error}", remedy=REMEDY) from None
+
+
+def _explain(problem: str, char: str) -> str:
+    """Reword a syntax error that libyaml found at the character `char`."""
+    if char == "\t":
+        return "a tab is used for indentation, use spaces"
+    if char and "cannot start any token" in problem:
+        return f"an unquoted value cannot start with {char}, quote it"
+    return _SYNTAX_ERRORS.get(problem, problem)
+
+
+def _check_value_count(text: str, file: str) -> None:
+    """Reject a file with too many values before any time and memory is spent on its tree."""
+    if len(text) <= WRITTEN_VALUES_MAX:
+        return
+    events = map(type, iter(yaml.CSafeLoader(text).get_event, None))
+    counts: Counter[type] = Counter()
+    with suppress(yaml.YAMLError):  # the builder reports it
+        while not counts[yaml.StreamEndEvent]:
+            counts.update(islice(events, 1000))
+            opened = counts[yaml.SequenceStartEvent] + counts[yaml.MappingStartEvent]
+            closed = counts[yaml.SequenceEndEvent] + counts[yaml.MappingEndEvent]
+            if opened - closed > DEPTH_MAX + 1 or counts[yaml.DocumentStartEvent] > DOCUMENTS_MAX:
+                return  # the builder reports these too
+            if opened + counts[yaml.ScalarEvent] + counts[yaml.AliasEvent] > WRITTEN_VALUES_MAX:
+                what = f"{file}: more than {WRITTEN_VALUES_MAX:,} values"
+                raise InvalidManifest(what, remedy="split it")
 
 
 class _Builder:
-    def __init__(self, text: str, file: str) -> None:
+    """Builds trees from parser events. An alias shares the subtree of its anchor."""
+
+    def __init__(self, text: str, file: str, lenient: Problems | None) -> None:
         self._file = file
-        self._events: Iterator[Any] = yaml.parse(text, Loader=yaml.CSafeLoader)
-        self._anchors: dict[str, tuple[Value, int]] = {}
-        self._nodes = 0
+        self._lenient = lenient
+        source = hide_indicators(text)
+        self._has_placeholders = source != text
+        self._next_event: Callable[[], Any] = yaml.CSafeLoader(source).get_event
+        self._anchors: dict[str, tuple[Value, str, int, int, int]] = {}
+        """Name -> the value, its merge tag, and its number of values, characters and levels."""
+        self._budget = ExpansionBudget()
+        self._deepest = 0
         self._problems = Problems()
 
     def documents(self, most: int) -> list[Value]:
-        found: list[Value] = []
-        for event in self._events:
+        documents: list[Value] = []
+        for event in iter(self._next_event, None):
             if isinstance(event, yaml.DocumentStartEvent):
-                if len(found) == most:
-                    raise self._fault(
-                        event, f"another document begins here, expected {most} at most"
-                    )
-                self._nodes = 0
-                self._anchors.clear()
-                found.append(self._value(next(self._events), 0))
+                if len(documents) == most:
+                    raise self._error(event, f"too many documents, expected at most {most}")
+                if self._lenient is None:
+                    self._anchors.clear()
+                documents.append(self._value(self._next_event(), 0)[0])
         self._problems.raise_if_any()
-        return found
+        return documents
 
-    def _value(self, event: Any, depth: int) -> Value:
-        if depth > DEPTH_MAX:
-            raise self._fault(event, f"nested deeper than {DEPTH_MAX}")
+    def _value(self, event: Any, depth: int) -> tuple[Value, str]:
+        """Return the value that starts with `event`, and its merge tag."""
         if isinstance(event, yaml.AliasEvent):
-            return self._alias(event)
-        before = self._nodes
-        self._count(event, 1)
+            return self._alias(event, depth)
+        budget, place = self._budget, self._place(event)
+        values, characters, deepest = budget.values, budget.characters, self._deepest
+        if event.anchor:
+            self._deepest = depth
+        if depth > self._deepest:
+            self._reach(event, depth)
+        mark = event.tag if event.tag in MARKS else ""
         value: Value
         if isinstance(event, yaml.ScalarEvent):
-            value = self._scalar(event)
-        elif isinstance(event, yaml.SequenceStartEvent):
-            value = self._sequence(event, depth)
+            value = self._scalar(event, place)
+            budget.charge(place, 1, len(value.text))
         else:
-            value = self._mapping(event, depth)
+            budget.charge(place, 1)
+            if not mark and event.tag not in _COLLECTION_TAGS:
+                self._unknown_tag(event)
+            is_sequence = isinstance(event, yaml.SequenceStartEvent)
+            value = self._sequence(place, depth) if is_sequence else self._mapping(event, depth)
         if event.anchor:
-            self._anchors[event.anchor] = (value, self._nodes - before)
-        return value
+            size = budget.values - values, budget.characters - characters, self._deepest - depth
+            self._anchors[event.anchor] = (value, mark, *size)
+            self._deepest = max(deepest, self._deepest)
+        return value, mark
 
-    def _alias(self, event: Any) -> Value:
+    def _alias(self, event: Any, depth: int) -> tuple[Value, str]:
         if event.anchor not in self._anchors:
-            raise self._fault(event, f"alias *{event.anchor} names no anchor before it")
-        value, nodes = self._anchors[event.anchor]
-        self._count(event, nodes)
-        return value
+            raise self._error(event, f"alias *{event.anchor} has no anchor before it")
+        value, mark, values, characters, levels = self._anchors[event.anchor]
+        self._budget.charge(self._place(event), values, characters)
+        self._reach(event, depth + levels)
+        return value, mark
 
-    def _mark(self, event: Any) -> str:
-        """Return how the value that begins here is laid over another, and forget its tag."""
-        if isinstance(event, yaml.AliasEvent) or event.tag not in MARKS:
-            return ""
-        mark, event.tag = event.tag, None
-        if isinstance(event, yaml.ScalarEvent):
-            event.implicit = (not event.style, False)
-        return str(mark)
+    def _reach(self, event: Any, depth: int) -> None:
+        if depth > DEPTH_MAX:
+            raise self._error(event, f"nested deeper than {DEPTH_MAX} levels")
+        self._deepest = max(self._deepest, depth)
 
-    def _check_tag(self, event: Any, known: Collection[str | None]) -> None:
-        if event.tag not in known:
-            raise self._fault(event, f"tag {event.tag} is not supported here, remove it")
+    def _unknown_tag(self, event: Any) -> None:
+        if self._lenient is None or event.tag.startswith(_CORE):
+            raise self._error(event, f"tag {event.tag} is not supported here, remove it")
+        self._lenient.warn(self._place(event), "tag", f"{event.tag} is unknown and has no effect")
 
-    def _scalar(self, event: Any) -> Scalar:
-        self._check_tag(event, _SCALAR_TAGS)
-        plain = event.tag in _PLAIN_TAGS or (event.tag is None and event.implicit[0])
-        return Scalar(self._place(event), event.value, plain)
+    def _scalar(self, event: Any, place: Place) -> Scalar:
+        text = restore_indicators(event.value) if self._has_placeholders else event.value
+        if event.tag is None or event.tag in MARKS:
+            return Scalar(place, text, not event.style)
+        if event.tag == f"{_CORE}binary":
+            try:
+                text = base64.b64decode("".join(text.split()), validate=True).decode()
+            except ValueError:
+                raise self._error(event, "!!binary must be UTF-8 text in base64") from None
+        elif event.tag not in _STRING_TAGS and event.tag not in _PLAIN_TAGS:
+            self._unknown_tag(event)
+        return Scalar(place, text, event.tag in _PLAIN_TAGS)
 
-    def _sequence(self, event: Any, depth: int) -> Items:
-        self._check_tag(event, _COLLECTION_TAGS)
+    def _sequence(self, place: Place, depth: int) -> Items:
         items = []
-        while not isinstance(inner := next(self._events), yaml.SequenceEndEvent):
-            items.append(self._value(inner, depth + 1))
-        return Items(self._place(event), tuple(items))
+        while not isinstance(event := self._next_event(), yaml.SequenceEndEvent):
+            item, mark = self._value(event, depth + 1)
+            if mark != RESET:
+                items.append(item)
+        return Items(place, tuple(items))
 
     def _mapping(self, event: Any, depth: int) -> Fields:
         entries: dict[str, Entry] = {}
         merged: list[Value] = []
-        self._check_tag(event, _COLLECTION_TAGS)
-        while not isinstance(key_event := next(self._events), yaml.MappingEndEvent):
-            key = self._value(key_event, depth + 1)
+        while not isinstance(key_event := self._next_event(), yaml.MappingEndEvent):
+            key, _ = self._value(key_event, depth + 1)
             if not isinstance(key, Scalar):
-                raise self._fault(key_event, "a key must be text")
-            value_event = next(self._events)
-            mark = self._mark(value_event)
-            value = self._value(value_event, depth + 1)
+                raise self._error(key_event, "a key must be text")
+            value, mark = self._value(self._next_event(), depth + 1)
             if key.plain and key.text == "<<":
                 merged.extend(value.items if isinstance(value, Items) else (value,))
             elif key.text in entries:
                 first = entries[key.text].key_place
-                self._problems.add(
-                    key.place, key.text, "duplicate key", remedy=f"it stands at {first} already"
-                )
+                self._problems.add(key.place, key.text, f"duplicate key, first defined at {first}")
             else:
                 entries[key.text] = Entry(key.place, value, mark)
         for source in merged:
             if not isinstance(source, Fields):
-                raise self._fault(event, "<< needs a mapping, or a list of mappings")
+                raise self._error(event, "<< needs a mapping, or a list of mappings")
             for name, entry in source.entries.items():
                 entries.setdefault(name, entry)
         return Fields(self._place(event), entries)
 
-    def _count(self, event: Any, nodes: int) -> None:
-        self._nodes += nodes
-        if self._nodes > NODES_MAX:
-            raise self._fault(event, f"more than {NODES_MAX} values, counting through aliases")
-
     def _place(self, event: Any) -> Place:
-        return Place(self._file, event.start_mark.line + 1, event.start_mark.column + 1)
+        start = event.start_mark
+        return Place(self._file, start.line + 1, start.column + 1)
 
-    def _fault(self, event: Any, message: str) -> InvalidManifest:
-        return InvalidManifest(f"{self._place(event)}: {message}", remedy=REMEDY)
+    def _error(self, event: Any, message: str) -> InvalidManifest:
+        return InvalidManifest(printable(f"{self._place(event)}: {message}"), remedy=REMEDY)

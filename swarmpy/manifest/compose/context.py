@@ -1,7 +1,4 @@
-"""What the readers of one Compose file share.
-
-`external`: an object that is there already, and what it is called.
-"""
+"""State and helpers shared by the readers of a Compose project."""
 
 from __future__ import annotations
 
@@ -11,49 +8,57 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild
+from swarmpy.manifest.compose.sources import Scope
+from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.text_file import system_path
 from swarmpy.manifest.traefik.routers import Elsewhere
 from swarmpy.manifest.tree import Fields, Place
 
 
 def read_external(section: Reader) -> tuple[bool, str]:
-    """Return whether an object is external, and the name it is given, if any.
+    """Return whether an object is external, and its explicit name, if any.
 
-    `external: {name: x}` is the older way to write `external: true` and `name: x`.
+    `external: {name: x}` is the legacy form of `external: true` with `name: x`.
     """
     name = section.text("name")
     if not isinstance(section.value("external"), Fields):
         return section.boolean("external"), name
     inner = section.section("external")
     assert inner is not None, "it is a mapping"
-    given = inner.text("name")
+    legacy_name = inner.text("name")
     inner.done()
-    return True, name or given
+    return True, name or legacy_name
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
     stack: str
-    directories: Mapping[str, Path]
-    """File of the project -> where its relative paths begin."""
-    environment: Mapping[str, str]
+    scopes: Mapping[str, Scope]
+    """File name -> its base directory and variables."""
+    budget: ExpansionBudget
     profiles: frozenset[str]
-    """Those whose services are wanted; "*" is all of them."""
+    """The active profiles; "*" activates all."""
     problems: Problems
     elsewhere: Elsewhere = tuple
     builds: list[ImageBuild] = field(default_factory=list)
-    """Images to make before the stack is deployed."""
-    written_secrets: list[str] = field(default_factory=list)
-    """Secrets whose content stands in the file itself."""
+    """Images to build before the stack is deployed."""
+    inline_secrets: list[str] = field(default_factory=list)
+    """Secrets whose content is written in the Compose file."""
 
     def stored_name(self, name: str) -> str:
-        """Return what the stack's own object `name` is called in the swarm."""
+        """Return the swarm-wide name of the stack's object `name`."""
         return f"{self.stack}_{name}"
 
+    def variables(self, place: Place) -> Mapping[str, str]:
+        """Return the variables of the file that contains `place`."""
+        return self.scopes[place.file].variables
+
     def path(self, text: str, place: Place) -> Path:
-        """Return the path that `text` means where it is written. It may be another node's, so
-        nobody looks here what is there.
-        """
-        found = Path.cwd() / self.directories[place.file] / Path(text).expanduser()
-        return Path(os.path.normpath(found))
+        """Resolve a path written at `place`. It may be on another node, so it need not exist."""
+        if text.startswith("~"):
+            path = Path.home() / system_path(text[1:].lstrip("/"))
+        else:
+            path = self.scopes[place.file].directory.absolute() / system_path(text)
+        return Path(os.path.normpath(path))

@@ -1,83 +1,114 @@
-"""`extends`: a service begins as another one of its file, or of another file, and adds to it.
+"""Resolves `extends`: a service is merged into another service of the same or another file.
 
 Source: https://github.com/compose-spec/compose-spec/blob/main/05-services.md#extends
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import os
+from dataclasses import dataclass, replace
+from functools import reduce
+from pathlib import Path
 
-from swarmpy.manifest.compose.merge import merge
-from swarmpy.manifest.compose.sources import Scope, Sources
-from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Entry, Fields, Scalar, Value
+from swarmpy.manifest.compose.merge import merge, remove_merge_tags
+from swarmpy.manifest.compose.sources import Scope, Sources, is_file
+from swarmpy.manifest.reader import Reader, is_nothing
+from swarmpy.manifest.text_file import name_of, system_path
+from swarmpy.manifest.tree import Fields, Scalar, Value, child
 
 KEY = "extends"
 SECTIONS = ("services", "jobs")
 
 
-def with_extended(tree: Fields, scope: Scope, sources: Sources) -> Fields:
-    """Return the tree with each service or job that extends another laid over that one."""
+def resolve_extends(tree: Fields, scope: Scope, sources: Sources) -> Fields:
+    """Return the tree with every service and job merged into the one that it extends."""
     entries = dict(tree.entries)
     for section in SECTIONS:
-        entry = entries.get(section)
-        if entry is None or not isinstance(entry.value, Fields):
+        services = child(tree, section)
+        if not isinstance(services, Fields):
             continue
-        extension = _Extension(section, sources)
-        extended = {
-            name: Entry(one.key_place, extension.whole(name, entry.value, scope, ()), one.mark)
-            for name, one in entry.value.entries.items()
+        resolver, file = _Resolver(section, sources), _File(services, scope)
+        resolved = {
+            name: replace(entry, value=resolver.resolve(file, name))
+            if child(entry.value, KEY)
+            else entry
+            for name, entry in services.entries.items()
         }
-        entries[section] = Entry(entry.key_place, Fields(entry.value.place, extended), entry.mark)
+        entries[section] = replace(entries[section], value=Fields(services.place, resolved))
     return Fields(tree.place, entries)
 
 
-@dataclass(frozen=True, slots=True)
-class _Extension:
-    """Of the services of one project, or of its jobs."""
+@dataclass(frozen=True, slots=True, eq=False)
+class _File:
+    services: Fields
+    scope: Scope
 
-    section: str
-    sources: Sources
 
-    def whole(
-        self, name: str, objects: Fields, scope: Scope, above: tuple[tuple[str, str], ...]
-    ) -> Value:
-        """Return one of `objects` whole. `above` are the (file, name) of those that extend it."""
-        value = objects.entries[name].value
-        if not isinstance(value, Fields) or KEY not in value.entries:
-            return value
-        asked, path = value.entries[KEY].value, f"{self.section}.{name}.{KEY}"
-        rest = Fields(value.place, {k: one for k, one in value.entries.items() if k != KEY})
-        base, file = self._base(asked, path)
-        if file:
-            other = scope.directory / file
-            if not other.is_file():
-                self.sources.problems.add(asked.place, path, f"{other}: No such file")
-                return rest
-            scope = Scope(other.parent, scope.variables)
-            objects = self._objects(self.sources.tree(other, scope))
-        chain = (*above, (value.place.file, name))
-        if (objects.place.file, base) in chain:
-            names = " -> ".join((*(one for _, one in chain), base))
-            self.sources.problems.add(
-                asked.place, path, f"is a circle: {names}", remedy="remove one of them"
-            )
-        elif base not in objects.entries:
-            what = f"there is no {base!r} in {objects.place.file}"
-            self.sources.problems.add(asked.place, path, what)
+class _Resolver:
+    """Resolves the services, or the jobs, of one file. Each one is resolved only once."""
+
+    def __init__(self, section: str, sources: Sources) -> None:
+        self._section = section
+        self._sources = sources
+        self._files: dict[Path, _File] = {}
+        self._resolved: dict[tuple[_File, str], Value] = {}
+
+    def resolve(self, file: _File, name: str) -> Value:
+        """Return a service with everything that it inherits."""
+        chain: dict[tuple[_File, str], Value] = {}
+        link: tuple[_File, str] | None = (file, name)
+        while link is not None and link not in self._resolved:
+            service = chain[link] = link[0].services.entries[link[1]].value
+            path = f"{self._section}.{link[1]}.{KEY}"
+            reference = child(service, KEY)
+            if reference is None or is_nothing(reference):
+                link = None
+            elif (link := self._find_base(reference, link[0], path)) in chain:
+                names = " -> ".join(name for _, name in (*chain, link))
+                what = f"circular reference: {names}"
+                self._sources.problems.add(reference.place, path, what, remedy="remove one of them")
+                link = None
+        base = self._resolved[link] if link else None
+        for link, service in reversed(chain.items()):
+            own = _without_extends(service)
+            if base is not None:
+                self._sources.charge(own.place, base)
+                own = merge(remove_merge_tags(base), own)
+            base = self._resolved[link] = own
+        return self._resolved[file, name]
+
+    def _find_base(self, reference: Value, file: _File, path: str) -> tuple[_File, str] | None:
+        """Return the service that an `extends` value names, or record why there is none."""
+        problems = self._sources.problems
+        if isinstance(reference, Scalar):
+            name, file_name = reference.text, ""
         else:
-            return merge(self.whole(base, objects, scope, chain), rest)
-        return rest
+            section = Reader(reference, path, problems)
+            name, file_name = section.text("service"), section.text("file")
+            section.done()
+        if file_name:
+            other = Path(os.path.normpath(file.scope.directory / system_path(file_name)))
+            if not is_file(other):
+                problems.add(reference.place, path, f"{name_of(other)}: No such file")
+                return None
+            file = self._load(other, Scope(other.parent, file.scope.variables))
+        if name not in file.services.entries:
+            what = f"{name!r} is not defined in {file.services.place.file}"
+            problems.add(reference.place, path, what)
+            return None
+        return file, name
 
-    def _base(self, asked: Value, path: str) -> tuple[str, str]:
-        """Return the name and the file that are given."""
-        if isinstance(asked, Scalar):
-            return asked.text, ""
-        section = Reader(asked, path, self.sources.problems)
-        found = section.text("service"), section.text("file")
-        section.done()
-        return found
+    def _load(self, path: Path, scope: Scope) -> _File:
+        if path not in self._files:
+            tree = reduce(merge, self._sources.load(path, scope))
+            services = child(tree, self._section)
+            if not isinstance(services, Fields):
+                services = Fields(tree.place, {})
+            self._files[path] = _File(services, scope)
+        return self._files[path]
 
-    def _objects(self, tree: Value) -> Fields:
-        entry = tree.entries.get(self.section) if isinstance(tree, Fields) else None
-        return entry.value if entry and isinstance(entry.value, Fields) else Fields(tree.place, {})
+
+def _without_extends(service: Value) -> Value:
+    if not isinstance(service, Fields):
+        return service
+    return Fields(service.place, {key: e for key, e in service.entries.items() if key != KEY})

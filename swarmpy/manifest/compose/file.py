@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from swarmpy.core.validation.stack import faults_of_stack
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.compose.files import Declared, read_declared
+from swarmpy.manifest.compose.files import Declared, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
 from swarmpy.manifest.compose.service import pods
@@ -23,11 +23,11 @@ from swarmpy.manifest.compose.service.dependencies import (
     read_links,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
-from swarmpy.manifest.compose.service.mounts import lend, read_borrowed
+from swarmpy.manifest.compose.service.mounts import apply_volumes_from
 from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.tree import Fields
+from swarmpy.manifest.tree import child
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, StackSpec
 
 KEYS = {
@@ -79,7 +79,7 @@ def _record(
         kind, name = "services", askers[kind, name]
     section = file.section(kind) if file.has(kind) else None
     name = name.removeprefix(f"{context.stack}_")
-    if section is None or name not in section.names():
+    if section is None or name not in section.entries():
         context.problems.add(file.place, kind or "top level", what)
         return
     key = ""
@@ -87,7 +87,7 @@ def _record(
     one = section.section(name)
     for field in re.findall(r"[a-z_]+", fields) if one else ():
         key = KEYS.get(field, field)
-        if one and key in one.names():
+        if one and key in one.entries():
             place, path = one.place_of(key), one.path_of(key)
             break
     else:
@@ -107,7 +107,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     if file.has("apiVersion"):
         file.fault("apiVersion", "is a manifest of Kubernetes", remedy="swarmpy apply -f FILE")
         return StackSpec()
-    if _is_of_version_1(file):
+    if _is_version_1(file):
         what = "is of Compose's version 1, whose services stand at the top"
         file.fault("services", what, remedy="write them below 'services:', each line further in")
         return StackSpec()
@@ -121,17 +121,22 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         for name, item in sections.items()
         if (profiles := item.texts("profiles")) and not _is_wanted(profiles, context)
     }
+    users = [item for name, item in sections.items() if name not in left_out]
+    mentioned = mentioned_names([*users, *(job for _, job in file.sections("jobs"))])
     around = Surroundings(
         services={name: context.stored_name(name) for name in sections},
-        left_out=left_out,
+        active_services=sections.keys() - left_out.keys(),
         networks=network_names,
         volumes=volume_names,
-        configs=read_declared(file, "configs", context),
-        secrets=read_declared(file, "secrets", context),
+        configs=read_declared(file, "configs", mentioned, context),
+        secrets=read_declared(file, "secrets", mentioned, context),
     )
-    read = {name: read_service(name, item, around, context) for name, item in sections.items()}
+    read = {}
+    for name, item in sections.items():
+        with context.problems.tolerate("its profile is not active" if name in left_out else ""):
+            read[name] = read_service(name, item, around, context)
     specs = {name: spec for name, (spec, _) in read.items()}
-    _connect(specs, sections)
+    _connect(specs, sections, context)
     for name in left_out:
         del specs[name], sections[name]
     let_end(specs, sections)
@@ -161,27 +166,21 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     )
 
 
-def _is_of_version_1(file: Reader) -> bool:
-    """Say whether all that a file has is services."""
-    tops = [entry.value for entry in file.entries().values()]
-    return bool(tops) and all(
-        isinstance(top, Fields) and not top.entries.keys().isdisjoint(("image", "build"))
-        for top in tops
-    )
+def _is_version_1(file: Reader) -> bool:
+    """Return whether the file has services at the top level, as in Compose file format 1."""
+    values = [entry.value for key, entry in file.entries().items() if not key.startswith("x-")]
+    if not values or not file.entries().keys().isdisjoint(("services", "jobs")):
+        return False
+    return all(child(value, "image") or child(value, "build") for value in values)
 
 
-def _connect(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) -> None:
-    """Let services have what they ask of each other: names and volumes."""
+def _connect(
+    specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
+) -> None:
+    """Apply the keys that refer to other services: `links` and `volumes_from`."""
     link(specs, {name: read_links(item) for name, item in sections.items()})
-    borrowed = {name: read_borrowed(item) for name, item in sections.items()}
     containers = {name: spec.task.containers[0] for name, spec in specs.items()}
-    for name, others in borrowed.items():
-        for other in sorted(others.keys() - containers.keys()):
-            sections[name].fault("volumes_from", f"service {other!r} is not in this file")
-        if others:
-            mounts = lend(name, containers, borrowed)
-            del containers[name].mounts[:]
-            containers[name].mounts.extend(mounts)
+    apply_volumes_from(containers, sections, context)
 
 
 def _is_wanted(profiles: list[str], context: Context) -> bool:

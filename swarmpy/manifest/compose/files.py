@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import posixpath
+import re
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context, read_external
+from swarmpy.manifest.limits import CONTENT_MAX_BYTES
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.tree import Fields
+from swarmpy.manifest.scalars import as_integer
+from swarmpy.manifest.text_file import read_bytes
+from swarmpy.manifest.tree import Fields, Scalar, Value, canonical_text, scalars_in
 from swarmpy.pb.specs_pb2 import EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FILE_CHANGE_ROLL, FileReference
 
 SOURCES = ("file", "content", "environment")
+ID_MAX = (1 << 32) - 2
+MODE_MAX = 0o7777
 CHANGES = {"roll": FILE_CHANGE_ROLL, "live": FILE_CHANGE_LIVE}
 
 
@@ -28,8 +36,24 @@ class Declared:
     template: bool = False
 
 
-def read_declared(file: Reader, kind: str, context: Context) -> dict[str, Declared]:
-    """Return the file's names of its `kind` ("configs" or "secrets") -> what they are."""
+def mentioned_names(services: Iterable[Reader]) -> set[str]:
+    """Return every string in the keys through which services can use a config or secret."""
+    return {
+        scalar.text
+        for service in services
+        for key in ("configs", "secrets", "build", "pre_start", EXTENSION)
+        if (entry := service.entries().get(key))
+        for scalar in scalars_in(entry.value)
+    }
+
+
+def read_declared(
+    file: Reader, kind: str, mentioned: Collection[str], context: Context
+) -> dict[str, Declared]:
+    """Return the top-level "configs" or "secrets" by their names in the file.
+
+    One that is not in `mentioned` and whose file or variable is missing is skipped with a warning.
+    """
     found: dict[str, Declared] = {}
     for name, section in file.sections(kind):
         external, given = read_external(section)
@@ -39,7 +63,7 @@ def read_declared(file: Reader, kind: str, context: Context) -> dict[str, Declar
         if external:
             _refuse_content(section)
         else:
-            data = b"" if entries else _data(section, context)
+            data = b"" if entries else _data(section, context, is_used=name in mentioned)
         if kind == "secrets":
             _note_written(name, section, context)
         template = section.choice("template_driver", {"golang": True}, default=False)
@@ -56,7 +80,7 @@ def _note_written(name: str, section: Reader, context: Context) -> None:
     keys = extension.section("keys") if extension else None
     written = [key for key in keys.names() if _is_written(keys, key)] if keys else []
     if section.has("content") or written:
-        context.written_secrets.append(name)
+        context.inline_secrets.append(name)
         what = "is written in the file, so the stack is kept without the file's text"
         section.problems.warn(section.place, section.path, what)
 
@@ -72,28 +96,34 @@ def _refuse_content(section: Reader) -> None:
             section.fault(key, "is given for an external one", remedy="remove one of them")
 
 
-def _data(section: Reader, context: Context) -> bytes | None:
+def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes | None:
+    """Return the content of a config or secret, or None after recording why there is none."""
     sources = [key for key in SOURCES if section.has(key)]
     if len(sources) != 1:
-        what = "nothing says" if not sources else f"{' and '.join(sources)} both say"
-        section.problems.add(
-            section.place, section.path, f"{what} what it holds", "file, content or environment"
-        )
+        what = f"has both {' and '.join(sources)}" if sources else "has no source"
+        section.problems.add(section.place, section.path, what, "file, content or environment")
         return None
-    text = section.text(sources[0])
-    match sources[0]:
-        case "content":
-            return text.encode()
-        case "environment":
-            if text not in context.environment:
-                section.fault("environment", f"variable {text} is not set")
-            return context.environment.get(text, "").encode()
-        case _:
-            try:
-                return context.path(text, section.place_of("file")).read_bytes()
-            except OSError as error:
-                section.fault("file", f"{text}: {error.strerror}")
-                return None
+    key = sources[0]
+    text, place = section.text(key), section.place_of(key)
+    if key == "content":
+        data = text.encode()
+    elif key == "environment" and text in context.variables(place):
+        data = context.variables(place)[text].encode(errors="surrogateescape")
+    else:
+        try:
+            if key == "environment":
+                raise InvalidManifest(f"variable {text} is not set")  # noqa: TRY301
+            data = read_bytes(context.path(text, place), CONTENT_MAX_BYTES, text)
+        except InvalidManifest as error:
+            with section.problems.tolerate("" if is_used else "no service uses it"):
+                section.fault(key, error.message, remedy=error.remedy or "")
+            return None
+    if len(data) > CONTENT_MAX_BYTES:
+        section.fault(key, f"is larger than {CONTENT_MAX_BYTES >> 20} MiB", remedy="split it")
+        return None
+    if key != "content":
+        context.budget.charge(place, characters=len(data))
+    return data
 
 
 def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
@@ -142,46 +172,74 @@ def read_sources(
 def read_references(
     service: Reader, kind: str, declared: Mapping[str, Declared]
 ) -> list[FileReference]:
-    """Return the files a service is shown; by default /NAME and /run/secrets/NAME."""
+    """Return a service's "configs" or "secrets", keeping the last one for each target.
+
+    The default targets are /NAME and /run/secrets/NAME.
+    """
     root = "/run/secrets/" if kind == "secrets" else "/"
-    references = []
+    by_target: dict[str, tuple[str, Value, FileReference]] = {}
     for path, item in service.items(kind):
         if isinstance(item, Fields):
-            section = Reader(item, path, service.problems)
-            source = section.text("source")
-            reference = FileReference(
-                target=section.text("target"),
-                uid=section.integer("uid"),
-                gid=section.integer("gid"),
-                mode=read_mode(section),
-            )
-            if (extension := section.section(EXTENSION)) is not None:
-                reference.key = extension.text("key")
-                reference.version = extension.integer("version")
-                reference.on_change = extension.choice("update", CHANGES, FILE_CHANGE_ROLL)
-                extension.done()
-            section.done()
+            reference = _long_reference(Reader(item, path, service.problems))
         else:
-            source = as_text(item, path, service.problems) or ""
-            reference = FileReference()
-        if source not in declared:
-            remedy = f"add it under the file's {kind}"
-            service.problems.add(item.place, path, f"{source!r} is not declared", remedy=remedy)
-            continue
-        reference.name = declared[source].name
-        target = reference.target or source
+            reference = FileReference(name=as_text(item, path, service.problems))
+        target = reference.target or reference.name
         reference.target = target if target.startswith("/") else root + target
-        references.append(reference)
+        by_target[posixpath.normpath(reference.target)] = path, item, reference
+    references = []
+    for path, item, reference in by_target.values():
+        if reference.name in declared:
+            reference.name = declared[reference.name].name
+            references.append(reference)
+        else:
+            what, remedy = f"{reference.name!r} is not declared", f"add it to the top-level {kind}"
+            service.problems.add(item.place, path, what, remedy=remedy)
     return references
 
 
-def read_mode(section: Reader) -> int:
-    """Return permission bits, which people write in octal: 0440 and 0o440 alike."""
-    text = section.text("mode")
-    if not text:
-        return 0
-    digits = text.removeprefix("0o")
-    if not digits or set(digits) - set("01234567") or int(digits, 8) > 0o777:
+def _long_reference(section: Reader) -> FileReference:
+    mode = read_mode(section)
+    reference = FileReference(
+        name=section.text("source"),
+        target=section.text("target"),
+        uid=section.integer("uid", most=ID_MAX),
+        gid=section.integer("gid", most=ID_MAX),
+        mode=mode,
+        no_permissions=mode == 0,
+    )
+    if (extension := section.section(EXTENSION)) is not None:
+        reference.key = extension.text("key")
+        reference.version = extension.integer("version")
+        reference.on_change = extension.choice("update", CHANGES, FILE_CHANGE_ROLL)
+        extension.done()
+    section.done()
+    return reference
+
+
+def read_mode(section: Reader) -> int | None:
+    """Return the permission bits under `mode`, or None if there are none.
+
+    A string is octal. A YAML number is octal only with a leading 0 or 0o: 256 means 0400.
+    """
+    value, text = section.value("mode"), section.text("mode")
+    if not isinstance(value, Scalar) or not text:
+        return None
+    if value.plain:
+        mode = as_integer(canonical_text(value))
+    else:
+        octal = re.fullmatch(r"\+?(?:0o)?([0-7]{1,20})", text)
+        mode = int(octal[1], 8) if octal else None
+    if mode is None or not 0 <= mode <= MODE_MAX:
         section.fault("mode", f"found {text!r}", "octal permissions such as 0440")
-        return 0
-    return int(digits, 8)
+        return None
+    if value.plain and re.fullmatch("[1-7][0-7]{2,3}", text) and not _is_usual_mode(mode):
+        what = f"{text} is decimal and means {mode:04o}, write 0{text} if you meant octal"
+        section.problems.warn(value.place, section.path_of("mode"), what)
+    return mode
+
+
+def _is_usual_mode(mode: int) -> bool:
+    """Return whether the owner can read, and no class has a right that the one before lacks."""
+    owner, group, others = mode >> 6 & 7, mode >> 3 & 7, mode & 7
+    is_nested = owner & group == group and group & others == others
+    return mode == 0o1777 or (mode <= 0o777 and bool(owner & 4) and is_nested)

@@ -1,113 +1,153 @@
-"""Lays one Compose file or service over another: what stands in the later one wins.
+"""Merges an override file into a base file, or a service into the one that it extends.
 
-Mappings are merged key by key and lists joined, but for what is named here.
+Mappings are merged key by key, lists are concatenated without duplicates, and a null value keeps
+the base value. The constants below name the exceptions.
+
 Source: https://github.com/compose-spec/compose-spec/blob/main/13-merge.md
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable
 
-from swarmpy.core.model.protocol import TCP
-from swarmpy.manifest.tree import Entry, Fields, Items, Scalar, Value
+from swarmpy.manifest.reader import is_nothing
+from swarmpy.manifest.tree import (
+    RESET,
+    Entry,
+    Fields,
+    Items,
+    Scalar,
+    Value,
+    child_text,
+    scalars_in,
+)
 
 REPLACED = frozenset({"command", "entrypoint", "test"})
-"""Lists that mean one thing as a whole."""
-PAIRS = frozenset(
-    {
-        "additional_contexts", "annotations", "args", "driver_opts", "environment", "extra_hosts",
-        "labels", "ssh", "sysctls",
-    }
-)  # fmt: skip
-"""Lists of NAME=value, which mean a mapping."""
-NAMES = frozenset({"depends_on", "models", "networks"})
-"""Lists of names, which mean a mapping without values."""
-ONE_OR_MORE = frozenset({"dns", "dns_search", "env_file", "label_file", "tmpfs"})
-"""A text here is a list of one."""
-TARGETED = frozenset({"configs", "devices", "secrets", "volumes"})
-"""Lists of which no two items have one target."""
+"""The override replaces these as a whole, even if it is null."""
+KEY_VALUE_LISTS = frozenset(
+    {"additional_contexts", "annotations", "args", "environment", "labels", "ssh", "sysctls"}
+)
+"""Mappings that can be written as lists of NAME=value. Null is a value in them."""
+NAME_LISTS = frozenset({"depends_on", "models", "networks"})
+"""Mappings that can be written as lists of names."""
+STRING_OR_LIST = frozenset({"dns", "dns_search", "env_file", "label_file", "tmpfs"})
+KEYED_LISTS = frozenset(
+    {"configs", "devices", "env_file", "label_file", "ports", "secrets", "tmpfs", "volumes"}
+)
+"""Only concatenated here. Their readers parse the items and keep one for each target or path."""
+USER_KEYED = KEY_VALUE_LISTS | NAME_LISTS | {
+    "configs", "containers", "driver_opts", "init_containers", "jobs", "keys", "options",
+    "secrets", "services", "storage_opt", "ulimits", "volumes",
+}  # fmt: skip
+"""Mappings whose keys are chosen by the user: a service called `build` is not a build section."""
 
 
-def merge(base: Value | None, over: Value, key: str = "") -> Value:
-    """Return `base` with `over` laid on it. Entries marked !reset take a key away, those marked
-    !override are not merged; the answer has no marks.
+def merge(base: Value, override: Value, key: str = "") -> Value:
+    """Return `override` merged into `base`; `key` is the Compose key that holds them.
+
+    The merge tags of `override` are kept in the result, since after `extends` they still apply to
+    earlier files. `remove_merge_tags` drops them.
     """
-    over = _alike(over, key)
-    if base is not None:
-        base = None if _is_foreign(base, over, key) else _alike(base, key)
-    if isinstance(over, Fields):
-        entries = dict(base.entries) if isinstance(base, Fields) else {}
-        for name, entry in over.entries.items():
-            old = entries.get(name)
-            if entry.mark == "!reset":
-                entries.pop(name, None)
-                continue
-            below = None if old is None or entry.mark else old.value
-            entries[name] = Entry(entry.key_place, merge(below, entry.value, name))
-        return Fields(over.place, entries)
-    if isinstance(base, Items) and isinstance(over, Items) and key not in REPLACED:
-        return Items(over.place, tuple(_joined([*base.items, *over.items], key)))
-    return over
+    if key in REPLACED or is_nothing(base):
+        return override
+    if is_nothing(override):
+        return base
+    base, override = _long_form(base, key), _long_form(override, key)
+    if isinstance(base, Fields) and isinstance(override, Fields):
+        drivers = {child_text(base, "driver"), child_text(override, "driver")} - {""}
+        if key == "logging" and len(drivers) > 1:
+            return override  # the options of one driver do not apply to another
+        return _merge_mappings(base, override, key)
+    if isinstance(base, Items) and isinstance(override, Items):
+        return _merge_lists(base, override, key)
+    return override
 
 
-def _alike(value: Value, key: str) -> Value:
-    """Return the longer way to write what has a shorter one."""
+def _merge_mappings(base: Fields, override: Fields, key: str) -> Fields:
+    entries = dict(base.entries)
+    for name, entry in override.entries.items():
+        if name not in entries or entry.mark or key in KEY_VALUE_LISTS:
+            entries[name] = entry
+        else:
+            merged = merge(entries[name].value, entry.value, "" if key in USER_KEYED else name)
+            entries[name] = Entry(entry.key_place, merged)
+    return Fields(override.place, entries)
+
+
+def _merge_lists(base: Items, override: Items, key: str) -> Items:
+    if key in KEYED_LISTS:
+        return Items(override.place, base.items + override.items)
+    items: dict[Hashable, Value] = {}
+    for item in (*base, *override):
+        if key == "config" and (subnet := child_text(item, "subnet")):  # a pool of `ipam`
+            items[subnet] = merge(items[subnet], item) if subnet in items else item
+        else:
+            items[content_of(item)] = item
+    return Items(override.place, tuple(items.values()))
+
+
+def content_of(value: Value) -> Hashable:
+    """Return a value without its source positions, for comparison."""
     match value:
-        case Items() if key in PAIRS | NAMES:
-            return _as_fields(value, key)
-        case Scalar() if key in ONE_OR_MORE and value.text:
+        case Scalar():
+            return value.text
+        case Items():
+            return tuple(map(content_of, value))
+        case Fields():
+            return frozenset((key, content_of(entry.value)) for key, entry in value.entries.items())
+
+
+def _long_form(value: Value, key: str) -> Value:
+    """Convert a short syntax to the form in which it is merged."""
+    match value:
+        case Items() if key in KEY_VALUE_LISTS or key in NAME_LISTS:
+            return _list_as_mapping(value, key)
+        case Fields() if key == "extra_hosts":
+            hosts = (
+                Scalar(address.place, f"{name}={address.text}", plain=False)
+                for name, entry in value.entries.items()
+                if entry.mark != RESET
+                for address in scalars_in(entry.value)
+            )
+            return Items(value.place, tuple(hosts))
+        case Scalar() if key in STRING_OR_LIST and value.text:
             return Items(value.place, (value,))
         case Scalar() if key == "build" and value.text:
             return Fields(value.place, {"context": Entry(value.place, value)})
     return value
 
 
-def _as_fields(items: Items, key: str) -> Value:
+def _list_as_mapping(items: Items, key: str) -> Value:
     entries: dict[str, Entry] = {}
     for item in items:
         if not isinstance(item, Scalar):
-            return items  # the reader says what is wrong with it
+            return items  # the reader reports the error
+        place = item.place
         name, equals, text = item.text.partition("=")
-        if key == "extra_hosts" and not equals:
-            name, equals, text = item.text.partition(":")
-        entries[name] = Entry(item.place, Scalar(item.place, text, plain=not equals))
+        value: Value = Scalar(place, text, plain=not equals)
+        if key == "depends_on":
+            defaults = {"condition": "service_started", "required": "true"}
+            fields = {k: Entry(place, Scalar(place, v, plain=True)) for k, v in defaults.items()}
+            value = Fields(place, fields)
+        entries[name] = Entry(place, value)
     return Fields(items.place, entries)
 
 
-def _is_foreign(base: Value, over: Value, key: str) -> bool:
-    """Say whether options are for another driver than those below."""
-    if key != "logging" or not isinstance(base, Fields) or not isinstance(over, Fields):
-        return False
-    return len({_text(base, "driver"), _text(over, "driver")} - {""}) == 2
-
-
-def _joined(items: Iterable[Value], key: str) -> Iterable[Value]:
-    """Return the items, of those with one identity the last, where the first stood."""
-    return {_identity(item, key): item for item in items}.values()
-
-
-def _identity(item: Value, key: str) -> object:
-    if isinstance(item, Items):
-        return id(item)
-    if key in TARGETED:
-        return _target(item)
-    if isinstance(item, Scalar):
-        return item.text.removesuffix(f"/{TCP}")
-    texts = {name: _text(item, name) for name in item.entries}
-    if key == "ports":
-        address, protocol = texts.get("host_ip", ""), texts.get("protocol", TCP)
-        port = f"{texts.get('published', '')}:{texts.get('target', '')}".removeprefix(":")
-        return f"{address}:{port}".removeprefix(":") + f"/{protocol}".removesuffix(f"/{TCP}")
-    return tuple(sorted(texts.items()))
-
-
-def _target(item: Scalar | Fields) -> object:
-    if isinstance(item, Fields):
-        return _text(item, "target") or _text(item, "source") or id(item)
-    parts = item.text.split(":")
-    return parts[1] if len(parts) > 1 else parts[0]
-
-
-def _text(fields: Fields, key: str) -> str:
-    entry = fields.entries.get(key)
-    return entry.value.text if entry and isinstance(entry.value, Scalar) else ""
+def remove_merge_tags(value: Value) -> Value:
+    """Drop the entries tagged `!reset`, and the `!override` tags. Untagged subtrees are shared."""
+    if isinstance(value, Scalar):
+        return value
+    if isinstance(value, Items):
+        items = tuple(map(remove_merge_tags, value))
+        is_same = all(new is old for new, old in zip(items, value.items, strict=True))
+        return value if is_same else Items(value.place, items)
+    entries = None
+    for name, entry in value.entries.items():
+        inner = remove_merge_tags(entry.value)
+        if entry.mark or inner is not entry.value:
+            entries = dict(value.entries) if entries is None else entries
+            if entry.mark == RESET:
+                del entries[name]
+            else:
+                entries[name] = Entry(entry.key_place, inner)
+    return value if entries is None else Fields(value.place, entries)

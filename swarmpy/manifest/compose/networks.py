@@ -10,7 +10,7 @@ from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.service.host import OTHERS
 from swarmpy.manifest.problems import nearest
 from swarmpy.manifest.reader import EXTENSION, Reader
-from swarmpy.manifest.tree import Items
+from swarmpy.manifest.tree import Items, Scalar
 from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec
 
 DEFAULT = "default"
@@ -118,10 +118,10 @@ def read_attachments(
     service: Reader, names: Mapping[str, str], context: Context
 ) -> list[NetworkAttachment]:
     """Return the networks of a service, the default one when it names none."""
-    if service.has("network_mode"):
+    if service.text("network_mode"):
         return _of_mode(service, names, context)
     value = service.value("networks")
-    if value is None:
+    if not _lists_networks(service):
         return [NetworkAttachment(network=names[DEFAULT])]
     wanted: dict[str, tuple[float, NetworkAttachment]] = {}
     if isinstance(value, Items):
@@ -146,6 +146,12 @@ def read_attachments(
             remedy = nearest(name, names) or add
             service.fault("networks", f"network {name!r} is not declared", remedy=remedy)
     return attachments
+
+
+def _lists_networks(service: Reader) -> bool:
+    """Return whether `networks` is set. An empty list or mapping counts as unset."""
+    value = service.value("networks")
+    return isinstance(value, Scalar) or (value is not None and any(True for _ in value))
 
 
 def check_addresses(
@@ -183,7 +189,7 @@ def _of_mode(
     service: Reader, names: Mapping[str, str], context: Context
 ) -> list[NetworkAttachment]:
     mode = service.text("network_mode")
-    if service.has("networks"):
+    if _lists_networks(service):
         service.fault("network_mode", "is given, and networks too", remedy="keep one of them")
     match mode.partition(":")[0]:
         case "host":

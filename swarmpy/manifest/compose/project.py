@@ -1,4 +1,4 @@
-"""Puts the files of one project together: each with what it includes, the later ones laid over.
+"""Combines the files of a project into one tree: `include`, then `extends`, then overrides.
 
 Source: https://github.com/compose-spec/compose-spec/blob/main/14-include.md
 """
@@ -8,101 +8,104 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from swarmpy.manifest.compose.extends import with_extended
-from swarmpy.manifest.compose.merge import merge
-from swarmpy.manifest.compose.sources import Scope, Sources, own_variables, read_variables
+from swarmpy.manifest.compose.extends import resolve_extends
+from swarmpy.manifest.compose.merge import content_of, merge, remove_merge_tags
+from swarmpy.manifest.compose.sources import Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, as_text
-from swarmpy.manifest.text_file import name_of
-from swarmpy.manifest.tree import MARKS, Entry, Fields, Items, Scalar, Value
+from swarmpy.manifest.text_file import name_of, system_path
+from swarmpy.manifest.tree import Fields, Value, child
 
 SECTIONS = ("services", "networks", "volumes", "configs", "secrets", "jobs")
+"""The top-level keys that are taken from an included file."""
+INCLUDE_DEPTH_MAX = 64
 
 
 def read_project(
-    paths: Sequence[Path], scope: Scope, sources: Sources, above: tuple[Path, ...] = ()
+    paths: Sequence[Path], scope: Scope, sources: Sources, including: tuple[Path, ...] = ()
 ) -> Value:
-    """Return one tree of `paths`. `above` are the files that include them."""
+    """Return the merged tree of `paths`. `including` is the chain of files that include them.
+
+    Each YAML document of a file counts as one more override file.
+    """
     tree: Value | None = None
     for path in paths:
-        one = sources.tree(path, scope)
-        if isinstance(one, Fields):
-            one = with_extended(one, scope, sources)
-            one = _with_included(one, scope, sources, (*above, path.resolve()))
-        is_marked = any(mark in sources.texts[name_of(path)] for mark in MARKS)
-        tree = merge(tree, one) if tree or is_marked else one
+        for document in sources.load(path, scope):
+            layer = document
+            if isinstance(layer, Fields):
+                layer = _resolve_includes(layer, scope, sources, (*including, path.resolve()))
+                layer = resolve_extends(layer, scope, sources)
+            tree = remove_merge_tags(layer if tree is None else merge(tree, layer))
     assert tree is not None, "there is at least one path"
     return tree
 
 
-def _with_included(tree: Fields, scope: Scope, sources: Sources, above: tuple[Path, ...]) -> Fields:
-    """Return the tree with what its `include` names; two files cannot declare the same."""
+def _resolve_includes(
+    tree: Fields, scope: Scope, sources: Sources, including: tuple[Path, ...]
+) -> Fields:
+    """Merge the tree into what it includes. Among included files, the earlier one wins."""
     if "include" not in tree.entries:
         return tree
+    own = {key: entry for key, entry in tree.entries.items() if key != "include"}
+    result: Value = Fields(tree.place, own)
     for path, item in Reader(tree, "", sources.problems).items("include"):
-        other = _included(item, path, scope, sources, above)
-        if isinstance(other, Fields):
-            tree = _united(tree, other, sources)
-    rest = {key: entry for key, entry in tree.entries.items() if key != "include"}
-    return Fields(tree.place, rest)
+        included = _read_include(item, path, scope, sources, including)
+        if isinstance(included, Fields):
+            sections = {key: entry for key, entry in included.entries.items() if key in SECTIONS}
+            _warn_about_overlap(result, included, sources)
+            result = merge(Fields(included.place, sections), result)
+    assert isinstance(result, Fields), "two mappings merge into a mapping"
+    return result
 
 
-def _included(
-    item: Value, path: str, scope: Scope, sources: Sources, above: tuple[Path, ...]
+def _read_include(
+    item: Value, path: str, scope: Scope, sources: Sources, including: tuple[Path, ...]
 ) -> Value | None:
-    """Return what one item of `include` names, which has variables and paths of its own."""
-    directory, home = scope.directory, ""
-    env_files: list[str] = []
+    """Return the project that one `include` item names. It has its own variables and directory."""
+    problems, project_directory = sources.problems, ""
+    env_names: list[str] = []
     if isinstance(item, Fields):
-        section = Reader(item, path, sources.problems)
-        texts, env_files = section.one_or_more("path"), section.one_or_more("env_file")
-        home = section.text("project_directory")
+        section = Reader(item, path, problems)
+        names, env_names = section.one_or_more("path"), section.one_or_more("env_file")
+        project_directory = section.text("project_directory")
         section.done()
     else:
-        text = as_text(item, path, sources.problems)
-        texts = [text] if text else []
-    paths = [directory / text for text in texts]
-    for one in (*paths, *(directory / text for text in env_files)):
-        if one.resolve() in above:
-            chain = " -> ".join(file.name for file in (*above, one))
-            sources.problems.add(item.place, path, f"is a circle: {chain}", remedy="remove one")
+        name = as_text(item, path, problems)
+        names = [name] if name else []
+    paths = [scope.directory / system_path(name) for name in names]
+    env_files = [scope.directory / system_path(name) for name in env_names]
+    for file in (*paths, *env_files):
+        if not is_file(file):
+            problems.add(item.place, path, f"{name_of(file)}: No such file")
             return None
-        if not one.is_file():
-            sources.problems.add(item.place, path, f"{one}: No such file")
+        if file.resolve() in including:
+            chain = " -> ".join(link.name for link in (*including, file))
+            problems.add(item.place, path, f"circular include: {chain}", remedy="remove one")
             return None
+    if len(including) > INCLUDE_DEPTH_MAX:
+        problems.add(
+            item.place, path, f"includes are nested deeper than {INCLUDE_DEPTH_MAX} levels"
+        )
+        return None
     if not paths:
         return None
-    inside = directory / home if home else paths[0].parent
-    more = read_variables([directory / text for text in env_files]) or own_variables(inside)
-    return read_project(paths, Scope(inside, {**more, **scope.variables}), sources, above)
+    directory = paths[0].parent
+    if project_directory:
+        directory = scope.directory / system_path(project_directory)
+    if env_files:
+        variables = sources.with_env_files(env_files, scope.variables)
+    else:
+        variables = sources.with_default_env_file(directory, scope.variables)
+    return read_project(paths, Scope(directory, variables), sources, including)
 
 
-def _united(tree: Fields, other: Fields, sources: Sources) -> Fields:
-    """Return both trees' objects as one tree; record each name that means two things."""
-    entries = dict(tree.entries)
+def _warn_about_overlap(tree: Value, included: Fields, sources: Sources) -> None:
+    """Warn about each name that both trees define differently: it may be an accident."""
     for key in SECTIONS:
-        added, own = other.entries.get(key), entries.get(key)
-        if added is None or not isinstance(added.value, Fields):
+        own, added = child(tree, key), child(included, key)
+        if not isinstance(own, Fields) or not isinstance(added, Fields):
             continue
-        if own is None or not isinstance(own.value, Fields):
-            entries[key] = added
-            continue
-        for name in sorted(added.value.entries.keys() & own.value.entries.keys()):
-            there, here = added.value.entries[name], own.value.entries[name]
-            if _said(there.value) != _said(here.value):
-                what = f"{name!r} is another one in an included file: {there.key_place}"
-                remedy = "rename one, or give both files with -c to lay one over the other"
-                sources.problems.add(here.key_place, f"{key}.{name}", what, remedy=remedy)
-        united = Fields(own.value.place, {**added.value.entries, **own.value.entries})
-        entries[key] = Entry(own.key_place, united, own.mark)
-    return Fields(tree.place, entries)
-
-
-def _said(value: Value) -> object:
-    """Return what a value says, wherever it stands."""
-    match value:
-        case Scalar():
-            return value.text
-        case Items():
-            return [_said(item) for item in value]
-        case Fields():
-            return {key: _said(entry.value) for key, entry in value.entries.items()}
+        for name, other in added.entries.items():
+            entry = own.entries.get(name)
+            if entry and content_of(entry.value) != content_of(other.value):
+                what = f"is merged with the included definition at {other.key_place}"
+                sources.problems.warn(entry.key_place, f"{key}.{name}", what)

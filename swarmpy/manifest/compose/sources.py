@@ -1,70 +1,139 @@
-"""The files that a project is read from, each with what its variables and its paths mean."""
+"""Reads the files of a Compose project, each with its own variables and base directory."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.dotenv import read_dotenv
+from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
-from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
+from swarmpy.manifest.problems import Problems, printable
+from swarmpy.manifest.reader import is_nothing
 from swarmpy.manifest.text_file import name_of, read_text
-from swarmpy.manifest.tree import Value
-from swarmpy.manifest.yaml_tree import read_yaml
+from swarmpy.manifest.tree import Fields, Place, TreeSizes, Value
+from swarmpy.manifest.yaml_tree import read_documents
 
-READS_MAX = 1000
+LOADS_MAX = 1000
+"""Files loaded for one project. A file counts once for each `include` that names it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """What stands outside of a file."""
+    """The base directory for a file's relative paths, and the variables it can use."""
 
     directory: Path
-    """Where relative paths begin."""
     variables: Mapping[str, str]
 
 
 class Sources:
-    """Reads each file once, however often it is asked for."""
+    """Parses each file once, and enforces the limits that apply to the whole project."""
 
     def __init__(self, problems: Problems) -> None:
         self.problems = problems
+        self.budget = ExpansionBudget()
         self.texts: dict[str, str] = {}
-        """File -> its text, in the order of reading."""
-        self.directories: dict[str, Path] = {}
-        """File -> where its relative paths begin."""
-        self._trees: dict[str, Value] = {}
-        self._reads = 0
+        """File name -> its text, in the order of reading."""
+        self.scopes: dict[str, Scope] = {}
+        self._parsed: dict[str, list[Value]] = {}
+        self._sizes = TreeSizes()
+        self._input_size = 0
+        self._loads = 0
 
-    def tree(self, path: Path, scope: Scope) -> Value:
-        """Return a file with its variables filled in.
+    def parse(self, path: Path) -> list[Value]:
+        """Return the non-empty YAML documents of a file, or one empty mapping if it has none.
 
         Raises:
-            InvalidManifest: it cannot be read, or files ask for each other too often.
+            InvalidManifest: the file cannot be read or parsed, or a limit is exceeded.
         """
-        self._reads += 1
-        if self._reads > READS_MAX:
-            raise InvalidManifest(f"{path}: files refer to others more than {READS_MAX} times")
         name = name_of(path)
-        if name not in self._trees:
-            self.texts[name] = read_text(path)
-            self._trees[name] = read_yaml(self.texts[name], name)
-        self.directories[name] = scope.directory
-        return interpolate(self._trees[name], scope.variables, self.problems)
+        if name not in self._parsed:
+            text = self.texts[name] = read_text(path)
+            self._input_size += len(text)
+            if self._input_size > INPUT_MAX_BYTES:
+                what = f"the project's files together are larger than {INPUT_MAX_BYTES >> 20} MiB"
+                raise InvalidManifest(f"{name}: {what}", remedy="split the stack")
+            documents = read_documents(text, name, lenient=self.problems)
+            filled = [document for document in documents if not is_nothing(document)]
+            self._parsed[name] = filled or [Fields(Place(name, 1, 1), {})]
+        return self._parsed[name]
+
+    def load(self, path: Path, scope: Scope) -> list[Value]:
+        """Return the documents of a file with variables substituted. Raises as `parse`."""
+        name = name_of(path)
+        self._loads += 1
+        if self._loads > LOADS_MAX:
+            what = f"{name}: more than {LOADS_MAX} files are included or extended"
+            raise InvalidManifest(what, remedy="split the stack")
+        self.scopes[name] = scope
+        substitutions = ExpansionBudget()
+        documents = []
+        for document in self.parse(path):
+            documents.append(
+                interpolate(document, scope.variables, self.problems, "", substitutions)
+            )
+            self.charge(documents[-1].place, documents[-1])
+        return documents
+
+    def charge(self, place: Place, value: Value) -> None:
+        """Count one more use of a tree against the project's budget."""
+        self.budget.charge(place, *self._sizes.measure(value))
+
+    def with_env_files(self, paths: Sequence[Path], outer: Mapping[str, str]) -> Mapping[str, str]:
+        """Return `outer`, with the variables of env files as a fallback. Later files win."""
+        values: dict[str, str] = {}
+        for path in paths:
+            text = read_text(path, strict=False)
+            load_dotenv(
+                text, name_of(path), values, outer, problems=self.problems, budget=self.budget
+            )
+        return layered(outer, values)
+
+    def with_default_env_file(self, directory: Path, outer: Mapping[str, str]) -> Mapping[str, str]:
+        """Return `outer`, with the directory's `.env` as a fallback if it has one.
+
+        The file may belong to another tool, so an invalid one is an error only if it is needed.
+        """
+        path = directory / ".env"
+        if not is_file(path):
+            return outer
+        spent = self.budget.values, self.budget.characters
+        try:
+            return self.with_env_files([path], outer)
+        except InvalidManifest as error:
+            self.budget.values, self.budget.characters = spent
+            self.problems.warnings.append(printable(f"{error.message} (the file is ignored)"))
+            return layered(outer, _InvalidEnvFile(path, error))
 
 
-def read_variables(paths: Sequence[Path]) -> dict[str, str]:
-    """Return the variables of files such as `.env`; the later ones win."""
-    found: dict[str, str] = {}
-    for path in paths:
-        lines = read_dotenv(read_text(path), str(path))
-        found.update({key: value for key, value in lines.items() if value is not None})
-    return found
+def is_file(path: Path) -> bool:
+    """Like `Path.is_file`, but False for every error, such as a name that is too long."""
+    return os.path.isfile(path)  # noqa: PTH113
 
 
-def own_variables(directory: Path) -> dict[str, str]:
-    """Return the variables of the `.env` of a directory, if it has one."""
-    path = directory / ".env"
-    return read_variables([path]) if path.is_file() else {}
+class _InvalidEnvFile(Mapping[str, str]):
+    """An empty mapping that raises the file's error when a name that it may define is looked up."""
+
+    def __init__(self, path: Path, error: InvalidManifest) -> None:
+        self._error = error
+        try:
+            self._text: str | None = read_text(path, strict=False)
+        except InvalidManifest:
+            self._text = None
+
+    def __getitem__(self, name: str) -> str:
+        if self._text is None:
+            may_define = not name.startswith("COMPOSE_")  # these are looked up for every project
+        else:
+            may_define = bool(re.search(rf"{re.escape(name)}\s*[=:]", self._text))
+        raise self._error if may_define else KeyError(name)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(())
+
+    def __len__(self) -> int:
+        return 0

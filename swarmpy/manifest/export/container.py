@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from copy import copy
 from typing import Any
 
 from swarmpy.manifest.compose.files import CHANGES
@@ -61,9 +62,18 @@ def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any]
             "x-swarmpy": _extension(rest, short),
         }
     )
+    for flag, key, empty in EXPLICITLY_EMPTY:
+        if take(rest, flag):
+            found.setdefault(key, copy(empty))
     return found, left(rest, name)
 
 
+EXPLICITLY_EMPTY: tuple[tuple[str, str, object], ...] = (
+    ("no_entrypoint", "entrypoint", []),
+    ("no_args", "command", []),
+    ("no_stop_grace", "stop_grace_period", "0s"),
+)
+"""Each flag that distinguishes empty from unset, with the Compose key and value that set it."""
 SAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "extra_hosts")
 """Fields that are called as the keys are."""
 
@@ -92,7 +102,7 @@ def _file(file: FileReference, short: Short) -> dict[str, Any]:
             "target": file.target,
             "uid": str(file.uid or ""),
             "gid": str(file.gid or ""),
-            "mode": _octal(file.mode),
+            "mode": _octal(file.mode) or ("0000" if file.no_permissions else ""),
             "x-swarmpy": said(
                 {
                     "key": file.key,

@@ -12,6 +12,7 @@ import yaml
 
 from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
+from swarmpy.manifest.compose.typed_scalars import canonical_form
 from swarmpy.manifest.compose.volumes import RETENTIONS, SCOPES
 from swarmpy.manifest.export.routes import write_routes
 from swarmpy.manifest.export.service import written_cron_job, written_service
@@ -50,7 +51,22 @@ def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
         for name in sorted(names - own[section].keys()):
             own[section][name] = {"external": True}
     whole = {"name": stack.name, "services": services, **said(own)}
-    return yaml.safe_dump(_escaped(whole), sort_keys=False, allow_unicode=True, width=100), missing
+    text = yaml.dump(
+        _escaped(whole), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100
+    )
+    return text, missing
+
+
+class _Dumper(yaml.SafeDumper):
+    """Also quotes strings such as 1e3 and 08, which PyYAML reads as text and Compose as numbers."""
+
+
+def _represent_string(dumper: _Dumper, text: str) -> yaml.ScalarNode:
+    style = "'" if canonical_form(text) != text else None
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
+
+
+_Dumper.add_representer(str, _represent_string)
 
 
 UNWRITTEN = (

@@ -7,6 +7,7 @@ Compose, and people are told so.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from decimal import Decimal
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
@@ -57,7 +58,7 @@ def word(choices: Mapping[str, Any], value: Any) -> str:
 
 def duration(seconds: float | None) -> str:
     """Return "90s"; "" for none and for 0."""
-    return f"{int(seconds) if seconds == int(seconds) else seconds}s" if seconds else ""
+    return f"{Decimal(repr(seconds)).normalize():f}s" if seconds else ""
 
 
 def size(number: int) -> str:

@@ -10,8 +10,9 @@ from collections.abc import Mapping
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import Declared
+from swarmpy.manifest.compose.service.host import read_extra_hosts
 from swarmpy.manifest.reader import Reader, as_text
-from swarmpy.manifest.tree import Fields, Items
+from swarmpy.manifest.tree import Fields
 
 TEXTS = {"target": "target", "network": "network", "shm_size": "shm-size", "isolation": "isolation"}
 SWITCHES = {"no_cache": "no-cache", "pull": "pull"}
@@ -48,6 +49,7 @@ def read_build(
         options, secrets = _options(build, context), _secrets(build, declared)
         dockerfile = build.text("dockerfile_inline")
         where, place = build.text("context", "."), build.place_of("context")
+        place = place if build.has("context") else service.place
         build.done(REFUSED)
     if "://" not in where and not where.startswith("git@"):
         path = context.path(where, place)
@@ -65,16 +67,19 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
     for key, option in LISTS.items():
         options[option] = build.one_or_more(key)
     for key, option in PAIRS.items():
-        outside = context.environment if key == "args" else {}
-        pairs = {
-            name: outside.get(name) if one is None else one
-            for name, one in build.pairs(key).items()
-        }
+        pairs = build.pairs(key)
+        if key == "args":  # one without a value is inherited, or left to the Dockerfile's default
+            variables = context.variables(build.place_of(key))
+            pairs = {
+                name: variables[name] if value is None else value
+                for name, value in pairs.items()
+                if value is not None or name in variables
+            }
         options[option] = [f"{name}={one or ''}" for name, one in pairs.items()]
     options["ssh"] = [f"{name}={one}" if one else name for name, one in build.pairs("ssh").items()]
     options["platform"] = [",".join(build.texts("platforms"))] if build.has("platforms") else []
     options["file"] = [build.text("dockerfile")] if build.has("dockerfile") else []
-    options["add-host"] = _hosts(build)
+    options["add-host"] = read_extra_hosts(build)
     for key in ("provenance", "sbom"):
         options[key] = [build.text(key)] if build.has(key) else []
     found = {option: tuple(values) for option, values in options.items() if values}
@@ -99,9 +104,3 @@ def _secrets(build: Reader, declared: Mapping[str, Declared]) -> dict[str, bytes
         else:
             found[name or source] = data
     return found
-
-
-def _hosts(build: Reader) -> list[str]:
-    if isinstance(build.value("extra_hosts"), Items):
-        return [text.replace("=", ":", 1) for text in build.texts("extra_hosts")]
-    return [f"{name}:{one}" for name, one in build.pairs("extra_hosts").items()]

@@ -7,25 +7,27 @@ A command: a list of words, or a line that is split as a shell does.
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import Declared, read_references, read_sources
 from swarmpy.manifest.compose.service.build import read_build
+from swarmpy.manifest.compose.service.environment import read_environment, read_labels
 from swarmpy.manifest.compose.service.host import (
     read_device_requests,
     read_devices,
     read_dns,
+    read_extra_hosts,
     read_host,
     read_logging,
+    unique,
 )
 from swarmpy.manifest.compose.service.mounts import read_mounts
-from swarmpy.manifest.dotenv import read_dotenv, read_raw
-from swarmpy.manifest.reader import Reader, as_text
-from swarmpy.manifest.tree import Fields, Items, Value
+from swarmpy.manifest.compose.shell_words import split_words
+from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.tree import Items
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
     PULL_POLICY_ALWAYS,
@@ -37,69 +39,19 @@ from swarmpy.pb.types_pb2 import (
 
 
 def read_argv(section: Reader, key: str) -> list[str]:
-    """Return the words of the command under `key`."""
+    """Return the arguments under `key`: a list, or a string that is split into words."""
     if isinstance(section.value(key), Items):
         return section.texts(key)
     text = section.text(key)
     try:
-        return shlex.split(text)
+        words, ignored = split_words(text)
     except ValueError as error:
-        section.fault(key, f"{str(error).lower()} in {text!r}", "words as a shell splits them")
+        section.fault(key, f"{error} in {text!r}", remedy="fix the quoting or use a list")
         return []
-
-
-FORMATS = {"raw": read_raw}
-
-
-def read_environment(service: Reader, context: Context) -> dict[str, str]:
-    """Return env_file's variables, then environment's; a bare NAME is taken from outside."""
-    found = _from_files(service, "env_file", context)
-    found.update(service.pairs("environment"))
-    outside = context.environment
-    return {
-        key: outside.get(key, "") if value is None else value
-        for key, value in found.items()
-        if value is not None or key in outside
-    }
-
-
-def read_labels(service: Reader, context: Context) -> dict[str, str]:
-    """Return label_file's labels, then those of `labels`."""
-    found = _from_files(service, "label_file", context)
-    return {key: value or "" for key, value in found.items()} | service.filled("labels")
-
-
-def _from_files(service: Reader, key: str, context: Context) -> dict[str, str | None]:
-    value = service.value(key)
-    if value is None:
-        return {}
-    found: dict[str, str | None] = {}
-    items = service.items(key) if isinstance(value, Items) else [(service.path_of(key), value)]
-    for path, item in items:
-        found.update(_from_file(item, path, service, context))
-    return found
-
-
-def _from_file(item: Value, path: str, service: Reader, context: Context) -> dict[str, str | None]:
-    is_required, read = True, read_dotenv
-    if isinstance(item, Fields):
-        section = Reader(item, path, service.problems)
-        name, is_required = section.text("path"), section.boolean("required", default=True)
-        read = section.choice("format", FORMATS, read_dotenv)
-        section.done()
-    else:
-        name = as_text(item, path, service.problems) or ""
-    if not name:
-        return {}
-    try:
-        return read(context.path(name, item.place).read_text(), name)
-    except (OSError, UnicodeDecodeError) as error:
-        if is_required or not isinstance(error, FileNotFoundError):
-            why = getattr(error, "strerror", "it is not UTF-8")
-            service.problems.add(item.place, path, f"{name}: {why}")
-    except InvalidManifest as error:
-        service.problems.add(item.place, path, error.message)
-    return {}
+    if ignored:
+        what = f"no shell runs this command, so {ignored!r} is ignored; use sh -c '...' or quote it"
+        section.problems.warn(section.place_of(key), section.path_of(key), what)
+    return words
 
 
 PULL_POLICIES = {
@@ -118,8 +70,8 @@ class Surroundings:
     """What the rest of the file declares: its names -> the swarm's."""
 
     services: Mapping[str, str]
-    left_out: Mapping[str, Sequence[str]]
-    """Of the services: each that is not asked for -> the profiles that it is of."""
+    active_services: Collection[str]
+    """The services that have no profile or an active one."""
     networks: Mapping[str, str]
     volumes: Mapping[str, str]
     configs: Mapping[str, Declared]
@@ -149,16 +101,19 @@ def read_container(
         environment_from=read_sources(service, around.configs, around.secrets),
         devices=read_devices(service),
         device_requests=read_device_requests(service),
-        stop_signal=service.text("stop_signal"),
+        stop_signal=_stop_signal(service),
         stop_grace_s=service.duration_s("stop_grace_period"),
         read_only=service.boolean("read_only"),
         init=service.boolean("init"),
         tty=service.boolean("tty"),
         stdin_open=service.boolean("stdin_open"),
-        cap_add=service.texts("cap_add"),
-        cap_drop=service.texts("cap_drop"),
-        extra_hosts=_extra_hosts(service),
+        cap_add=unique(name.upper() for name in service.texts("cap_add")),
+        cap_drop=unique(name.upper() for name in service.texts("cap_drop")),
+        extra_hosts=read_extra_hosts(service),
     )
+    container.no_entrypoint = service.has("entrypoint") and not container.command
+    container.no_args = service.has("command") and not container.args
+    container.no_stop_grace = service.has("stop_grace_period") and not container.stop_grace_s
     host, dns = read_host(service, context), read_dns(service)
     if host.ByteSize():
         container.host.CopyFrom(host)
@@ -180,22 +135,23 @@ def _pull_policy(service: Reader) -> PullPolicy.ValueType:
     return service.choice("pull_policy", PULL_POLICIES, PULL_POLICY_IF_NOT_PRESENT)
 
 
-def _extra_hosts(service: Reader) -> list[str]:
-    """Return NAME:ADDRESS of each, whichever way it is written; one name may have several."""
-    if isinstance(service.value("extra_hosts"), Items):
-        texts = service.texts("extra_hosts")
-        return [text.replace("=", ":", 1) if "=" in text else text for text in texts]
-    section = service.section("extra_hosts")
-    names = section.names() if section else []
-    return [f"{name}:{one}" for name in names if section for one in section.one_or_more(name)]
+def _stop_signal(service: Reader) -> str:
+    """Return the signal's name in upper case, or the Linux number of a real-time signal."""
+    name = service.text("stop_signal").upper()
+    match = re.fullmatch(r"(?:SIG)?RT(?:MIN(\+[0-9]{1,2})?|(MAX)(-[0-9]{1,2})?)", name)
+    if match is None:
+        return name
+    return str(64 + int(match[3] or 0) if match[2] else 34 + int(match[1] or 0))
 
 
 def _health_check(health: Reader) -> HealthCheck:
     value = health.value("test")
     test = health.texts("test") if isinstance(value, Items) else []
-    if not isinstance(value, Items) and (line := health.text("test")):
-        test = ["CMD-SHELL", line]
-    if health.boolean("disable"):
+    if value is not None and not isinstance(value, Items):
+        test = ["CMD-SHELL", health.text("test")]
+    if test == ["CMD-SHELL", ""]:
+        test = ["CMD-SHELL", ":"]  # an empty script succeeds, but specs cannot hold one
+    if health.boolean("disable") or test[:1] == ["NONE"]:
         test = ["NONE"]
     elif test and test[0] not in {"CMD", "CMD-SHELL", "NONE"}:
         health.fault("test", "begins with neither CMD nor CMD-SHELL", "[CMD, word, ...] or a line")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.problems import nearest
@@ -128,16 +129,9 @@ def check_dependencies(
             elif other not in waits:
                 what = f"service {shown!r} is not in this file"
                 section.fault("depends_on", what, remedy=nearest(shown, sections) or OUTSIDE)
-        if own in _reached(own, waits):
-            section.fault("depends_on", f"{name} waits for itself in the end", "no circle")
-
-
-def _reached(start: str, waits: Mapping[str, set[str]]) -> set[str]:
-    reached: set[str] = set()
-    todo = list(waits.get(start, ()))
-    while todo:
-        name = todo.pop()
-        if name not in reached:
-            reached.add(name)
-            todo.extend(waits.get(name, ()))
-    return reached
+    try:
+        TopologicalSorter({name: sorted(others) for name, others in waits.items()}).prepare()
+    except CycleError as error:
+        cycle = [name.removeprefix(f"{context.stack}_") for name in reversed(error.args[1])]
+        what = f"circular dependency: {' -> '.join(cycle)}"
+        sections[cycle[0]].fault("depends_on", what, remedy="remove one of them")

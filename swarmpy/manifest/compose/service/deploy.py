@@ -7,7 +7,10 @@ What `deploy.resources` says now, in the words of before: `mem_limit`, `cpus`, `
 
 from __future__ import annotations
 
+import re
+
 from swarmpy.core.update.strategies import move_all_at_once
+from swarmpy.manifest.compose.service.host import read_limit_bytes
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     ENDPOINT_MODE_DNS,
@@ -59,11 +62,11 @@ def read_limits(service: Reader, task: TaskSpec) -> None:
     """Fill in what `deploy` leaves open; record what it says otherwise."""
     limits, reservations = task.limits, task.reservations
     _fill(service, "cpus", limits, "nano_cpus", round(service.number("cpus") * 1e9))
-    _fill(service, "mem_limit", limits, "memory_bytes", service.size_bytes("mem_limit"))
+    _fill(service, "mem_limit", limits, "memory_bytes", read_limit_bytes(service, "mem_limit"))
     _fill(service, "pids_limit", limits, "pids", max(0, service.integer("pids_limit", least=-1)))
     kept = service.size_bytes("mem_reservation")
     _fill(service, "mem_reservation", reservations, "memory_bytes", kept)
-    period_us = service.integer("cpu_period", PERIOD_US, least=1)
+    period_us = service.integer("cpu_period") or PERIOD_US
     quota_us = max(0, service.integer("cpu_quota", least=-1))
     _fill(service, "cpu_quota", limits, "nano_cpus", round(quota_us * 1e9 / period_us))
 
@@ -108,8 +111,10 @@ def read_deploy(service: Reader, spec: ServiceSpec) -> None:
         spec.task.restart.CopyFrom(restart)
         return
     _read_mode(deploy, spec, service.integer("scale", 1))
-    if service.has("scale") and deploy.has("replicas"):
-        service.fault("scale", "is given, and deploy.replicas too", remedy="keep one of them")
+    if service.has("scale") and service.integer("scale") != deploy.integer(
+        "replicas", service.integer("scale")
+    ):
+        service.fault("scale", "differs from deploy.replicas", remedy="keep one of them")
     spec.labels.update(deploy.filled("labels"))
     policy = deploy.section("restart_policy")
     spec.task.restart.CopyFrom(_restart_policy(policy) if policy else restart)
@@ -147,10 +152,11 @@ def read_restart(service: Reader) -> RestartPolicy:
     """Return what the service's short `restart` says: no, always, on-failure[:N]."""
     text = service.text("restart") or "always"
     name, colon, attempts = text.partition(":")
-    if name not in RESTARTS or (colon and (name != "on-failure" or not attempts.isdecimal())):
+    conditions = CONDITIONS | RESTARTS
+    if name not in conditions or (colon and not re.fullmatch("on-failure:[0-9]{1,9}", text)):
         service.fault("restart", f"found {text!r}", "no, always, unless-stopped or on-failure[:N]")
         return RestartPolicy()
-    return RestartPolicy(condition=RESTARTS[name], max_attempts=int(attempts or 0))
+    return RestartPolicy(condition=conditions[name], max_attempts=int(attempts or 0))
 
 
 def _restart_policy(policy: Reader) -> RestartPolicy:
@@ -175,8 +181,8 @@ def _read_resources(deploy: Reader, spec: ServiceSpec) -> None:
         target.CopyFrom(
             Resources(
                 nano_cpus=round(section.number("cpus") * 1e9),
-                memory_bytes=section.size_bytes("memory"),
-                pids=section.integer("pids") if key == "limits" else 0,
+                memory_bytes=read_limit_bytes(section, "memory"),
+                pids=max(0, section.integer("pids", least=-1)) if key == "limits" else 0,
             )
         )
         refused = {}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 
-from swarmpy.manifest.compose.merge import merge
+from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.service.container import read_argv
 from swarmpy.manifest.compose.service.pods import ReadContainer
 from swarmpy.manifest.reader import Reader
@@ -68,7 +68,7 @@ def read_before(service: Reader, task: TaskSpec, read_container: ReadContainer) 
             Reader(item, path, service.problems)  # which says so
             continue
         inherited = _inherited(service, task.containers[0].image)
-        reader = Reader(merge(inherited, item), path, service.problems)
+        reader = Reader(remove_merge_tags(merge(inherited, item)), path, service.problems)
         if not reader.boolean("per_replica"):
             what = "runs before each task: the swarm knows no first one"
             service.problems.warn(item.place, path, what)

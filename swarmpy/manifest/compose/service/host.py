@@ -5,12 +5,14 @@ What a service is given of its node's devices, and where its lines go.
 
 from __future__ import annotations
 
-from pathlib import Path
+from collections.abc import Iterable
 
+from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
-from swarmpy.manifest.reader import Reader, as_text
+from swarmpy.manifest.reader import Reader, as_text, converted_text
 from swarmpy.manifest.scalars import as_integer
-from swarmpy.manifest.tree import Fields, Scalar, Value
+from swarmpy.manifest.text_file import read_text
+from swarmpy.manifest.tree import Fields, Items, Scalar, TypedScalar, Value
 from swarmpy.manifest.units import duration_s
 from swarmpy.pb.specs_pb2 import (
     BlockIo,
@@ -23,20 +25,50 @@ from swarmpy.pb.specs_pb2 import (
 )
 
 ALL = -1
+INT64_MAX = (1 << 63) - 1
+
+
+def unique(texts: Iterable[str]) -> list[str]:
+    """Return the strings without duplicates, in their original order."""
+    return list(dict.fromkeys(texts))
 
 
 def read_devices(service: Reader) -> list[str]:
-    """Return `devices` as "PATH:PATH_INSIDE:rwm", whichever way they are written."""
-    found = []
+    """Return `devices` as "SOURCE[:TARGET[:rwm]]", keeping the last one for each target."""
+    by_target = {}
     for path, item in service.items("devices"):
         if isinstance(item, Fields):
             section = Reader(item, path, service.problems)
             parts = [section.text(key) for key in ("source", "target", "permissions")]
             section.done()
-            found.append(":".join(filter(None, parts)))
-        elif text := as_text(item, path, service.problems):
-            found.append(text)
-    return found
+            text = ":".join(filter(None, parts))
+        else:
+            text = as_text(item, path, service.problems) or ""
+        if text:
+            source, _, rest = text.partition(":")
+            by_target[rest.partition(":")[0] if rest.startswith("/") else source] = text
+    return list(by_target.values())
+
+
+def read_extra_hosts(section: Reader) -> list[str]:
+    """Return `extra_hosts` as NAME:ADDRESS strings. A name can have several addresses."""
+    if isinstance(section.value("extra_hosts"), Items):
+        texts = section.texts("extra_hosts")
+        pairs = [text.partition("=" if "=" in text else ":")[::2] for text in texts]
+    elif hosts := section.section("extra_hosts"):
+        pairs = [(name, text) for name in hosts.names() for text in hosts.one_or_more(name)]
+    else:
+        return []
+    return unique(
+        f"{name}:{address.removeprefix('[').removesuffix(']')}" if address else name
+        for name, addresses in pairs
+        for address in addresses.split(",")
+    )
+
+
+def read_limit_bytes(section: Reader, key: str, unlimited: int = 0) -> int:
+    """Return a size, or `unlimited` if it is -1."""
+    return unlimited if section.text(key) == "-1" else section.size_bytes(key)
 
 
 def read_device_requests(service: Reader) -> list[DeviceRequest]:
@@ -107,7 +139,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         security_options=_security(service, context),
         sysctls=service.filled("sysctls"),
         ulimits=_ulimits(service),
-        groups=service.texts("group_add"),
+        groups=_groups(service),
         ipc=_namespace(service, "ipc"),
         pid=_namespace(service, "pid"),
         uts=_namespace(service, "uts"),
@@ -131,8 +163,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
     if service.has("mem_swappiness"):
         host.swappiness = service.integer("mem_swappiness")
     if service.has("memswap_limit"):
-        is_open = service.text("memswap_limit") == "-1"
-        host.swap_bytes = -1 if is_open else service.size_bytes("memswap_limit")
+        host.swap_bytes = read_limit_bytes(service, "memswap_limit", unlimited=-1)
     block_io = service.section("blkio_config")
     if block_io is not None:
         host.block_io.CopyFrom(_block_io(block_io))
@@ -145,10 +176,19 @@ def read_host(service: Reader, context: Context) -> HostOptions:
 def read_dns(service: Reader) -> DnsOptions:
     """Return what is said of names outside of the swarm."""
     return DnsOptions(
-        servers=service.one_or_more("dns"),
-        search=service.one_or_more("dns_search"),
-        options=service.texts("dns_opt"),
+        servers=unique(service.one_or_more("dns")),
+        search=unique(service.one_or_more("dns_search")),
+        options=unique(service.texts("dns_opt")),
     )
+
+
+def _groups(service: Reader) -> list[str]:
+    return [
+        converted_text(item, path, service.problems)
+        if isinstance(item, TypedScalar)
+        else as_text(item, path, service.problems) or ""
+        for path, item in service.items("group_add")
+    ]
 
 
 def _namespace(service: Reader, key: str) -> str:
@@ -170,11 +210,13 @@ def _security(service: Reader, context: Context) -> list[str]:
         text = as_text(item, path, service.problems) or ""
         kind, _, profile = text.replace(":", "=", 1).partition("=")
         if kind == "seccomp" and profile not in {"unconfined", "builtin"}:
-            file: Path = context.path(profile, item.place)
             try:
-                text = f"seccomp={file.read_text()}"
-            except OSError as error:
-                service.problems.add(item.place, path, f"{profile}: {error.strerror}")
+                content = read_text(context.path(profile, item.place), profile)
+            except InvalidManifest as error:
+                service.problems.add(item.place, path, error.message)
+            else:
+                context.budget.charge(item.place, characters=len(content))
+                text = "seccomp=" + content.removeprefix("\ufeff").replace("\r\n", "\n")
         options.append(text)
     return options
 
@@ -186,10 +228,10 @@ def _ulimits(service: Reader) -> list[Ulimit]:
         if section and isinstance(section.value(name), Fields):
             bounds = section.section(name)
             assert bounds is not None, "it is a mapping"
-            soft, hard = (bounds.integer(key, least=-1) for key in ("soft", "hard"))
+            soft, hard = (bounds.integer(key, least=-1, most=INT64_MAX) for key in ("soft", "hard"))
             bounds.done()
         elif section:
-            soft = hard = section.integer(name, least=-1)
+            soft = hard = section.integer(name, least=-1, most=INT64_MAX)
         else:
             continue
         found.append(Ulimit(name=name, soft=soft, hard=hard))
@@ -197,12 +239,15 @@ def _ulimits(service: Reader) -> list[Ulimit]:
 
 
 def _microseconds(service: Reader, key: str) -> int:
-    """Return a duration, which a plain number gives in microseconds."""
-    text = service.text(key)
-    number, seconds = as_integer(text), duration_s(text)
-    if text and number is None and seconds is None:
-        service.fault(key, f"found {text!r}", "microseconds, or a duration such as 400ms")
-    return number if number is not None else round((seconds or 0) * 1e6)
+    """Return a duration in microseconds, which is also the unit of a bare number."""
+
+    def parse(text: str) -> int | None:
+        number, seconds = as_integer(text or "0"), duration_s(text)
+        if number is None and seconds is not None:
+            number = round(min(seconds * 1e6, INT64_MAX + 1))
+        return number if number is not None and 0 <= number <= INT64_MAX else None
+
+    return service.scalar(key, "microseconds, or a duration such as 400ms", parse, 0)
 
 
 def _block_io(section: Reader) -> BlockIo:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Mapping
+from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.problems import nearest
 from swarmpy.manifest.reader import Reader, as_text
+from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import Fields, Place, Value
 from swarmpy.manifest.units import size_bytes
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -26,64 +30,86 @@ TYPES = {
     "tmpfs": MOUNT_TYPE_TMPFS,
     "ephemeral": MOUNT_TYPE_EPHEMERAL,
 }
-SHAPE = "[SOURCE:]TARGET[:ro|rw]"
-WITHOUT_EFFECT = {
+SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
+IGNORED_OPTIONS = {
     **dict.fromkeys(("cached", "consistent", "delegated"), "it is for Docker Desktop"),
     **dict.fromkeys(("z", "Z"), "give files the label that SELinux asks for on the node"),
 }
-KNOWN = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *WITHOUT_EFFECT}
-OF_BINDS = {
+SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *IGNORED_OPTIONS}
+IGNORED_BIND_KEYS = {
     "recursive": "what is mounted below comes along",
-    "selinux": WITHOUT_EFFECT["z"],
+    "selinux": IGNORED_OPTIONS["z"],
 }
-DEFAULTS_OF_TMPFS = {"rw", "noexec", "nosuid", "nodev"}
+TMPFS_DEFAULTS = {"noexec", "nosuid", "nodev"}
 """What the engine does anyway."""
 
 
 def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -> list[Mount]:
-    """Return the mounts; `volumes` maps the file's volume names to the swarm's."""
-    mounts = []
+    """Return the mounts of `volumes` and `tmpfs`, keeping the last one for each target.
+
+    `volumes` maps the volume names of the file to their swarm-wide names.
+    """
+    by_target: dict[str, tuple[Mount, Place, str]] = {}
     for path, item in service.items("volumes"):
         if isinstance(item, Fields):
             mount: Mount | None = _long(Reader(item, path, service.problems))
         else:
             mount = _short(item, path, service)
-        if mount is not None:
-            _resolve(mount, item.place, path, volumes, context)
-            mounts.append(mount)
-    mounts.extend(_tmpfs(text, service) for text in service.one_or_more("tmpfs"))
-    return mounts
+        if mount is None:
+            continue
+        target = _normalized(mount.target)
+        # An equivalent spelling such as /data/ is otherwise kept: changing it would restart tasks.
+        is_respelled = target in by_target and by_target[target][0].target != mount.target
+        if is_respelled or ".." in mount.target.split("/"):
+            mount.target = target
+        by_target[target] = mount, item.place, path
+    for mount, place, path in by_target.values():
+        _resolve(mount, place, path, volumes, context)
+    tmpfs = {_normalized(text.partition(":")[0]): text for text in service.one_or_more("tmpfs")}
+    mounts = [mount for mount, _, _ in by_target.values()]
+    return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
 
 
-def read_borrowed(service: Reader) -> dict[str, bool]:
-    """Return each service whose volumes `volumes_from` asks for -> whether to read them only."""
-    found = {}
+def _normalized(target: str) -> str:
+    return posixpath.normpath(re.sub("^/+", "/", target))
+
+
+def _read_volumes_from(service: Reader, services: Mapping[str, ContainerSpec]) -> dict[str, bool]:
+    """Return each service in `volumes_from` -> whether its volumes are mounted read-only."""
+    sources = {}
     for text in service.texts("volumes_from"):
         name, _, access = text.partition(":")
         if name == "container" or access not in {"", "ro", "rw"}:
-            service.fault("volumes_from", f"found {text!r}", "SERVICE[:ro|rw], of this file")
+            service.fault("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
+        elif name not in services:
+            service.fault("volumes_from", f"service {name!r} is not in this file")
         else:
-            found[name] = access == "ro"
-    return found
+            sources[name] = access == "ro"
+    return sources
 
 
-def lend(
-    name: str,
-    containers: Mapping[str, ContainerSpec],
-    borrowed: Mapping[str, Mapping[str, bool]],
-    above: tuple[str, ...] = (),
-) -> list[Mount]:
-    """Return the mounts of a service with those that it borrows, where it has none of its own."""
-    mounts = {mount.target: mount for mount in containers[name].mounts}
-    for other, is_read_only in borrowed.get(name, {}).items():
-        if other not in containers or other in above:
-            continue
-        for mount in lend(other, containers, borrowed, (*above, name)):
-            copied = Mount()
-            copied.CopyFrom(mount)
-            copied.read_only |= is_read_only
-            mounts.setdefault(mount.target, copied)
-    return list(mounts.values())
+def apply_volumes_from(
+    containers: Mapping[str, ContainerSpec], sections: Mapping[str, Reader], context: Context
+) -> None:
+    """Copy mounts along `volumes_from`. A service's own mount wins over one with its target."""
+    sources = {name: _read_volumes_from(section, containers) for name, section in sections.items()}
+    try:
+        order = list(TopologicalSorter(sources).static_order())
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        what = f"circular reference: {' -> '.join(cycle)}"
+        sections[cycle[0]].fault("volumes_from", what, remedy="remove one of them")
+        return
+    for name in filter(sources.get, order):
+        mounts = containers[name].mounts
+        targets = {_normalized(mount.target) for mount in mounts}
+        for source, is_read_only in sources[name].items():
+            context.budget.charge(sections[name].place, 5 * len(containers[source].mounts))
+            for mount in containers[source].mounts:
+                if _normalized(mount.target) not in targets:
+                    targets.add(_normalized(mount.target))
+                    mounts.append(mount)
+                    mounts[-1].read_only |= is_read_only
 
 
 def _tmpfs(text: str, service: Reader) -> Mount:
@@ -92,14 +118,16 @@ def _tmpfs(text: str, service: Reader) -> Mount:
     mount = Mount(type=MOUNT_TYPE_TMPFS, target=target)
     for word in filter(None, words.split(",")):
         key, _, value = word.partition("=")
-        size, digits = size_bytes(value), set(value) <= set("01234567")
+        size = size_bytes(value)
         if key == "size" and size is not None:
             mount.tmpfs_bytes = size
-        elif key == "mode" and value and digits:
+        elif key == "mode" and re.fullmatch("0*[0-7]{1,4}", value):
             mount.tmpfs_mode = int(value, 8)
         elif key in {"size", "mode"}:
             service.fault("tmpfs", f"found {word!r}", "size=64m or mode=1777")
-        elif word not in DEFAULTS_OF_TMPFS:
+        elif word in {"ro", "rw"}:
+            mount.read_only = word == "ro"
+        elif word not in TMPFS_DEFAULTS:
             place, path = service.place_of("tmpfs"), service.path_of("tmpfs")
             service.problems.warn(place, path, f"{word!r} has no effect: size and mode have")
     return mount
@@ -111,20 +139,24 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         return None
     parts = text.split(":")
     options = parts.pop().split(",") if len(parts) == 3 else []
-    if len(parts) > 2 or not all(parts) or not set(options) <= KNOWN:
-        service.problems.add(item.place, path, f"found {text!r}", SHAPE)
+    is_path = any(option.startswith("/") for option in options)  # as in C:/data:/data
+    if len(parts) > 2 or is_path or not all(parts) or re.match(r"[A-Za-z]:\\", text):
+        service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX)
         return None
-    for word in sorted(set(options) & WITHOUT_EFFECT.keys()):
-        why = WITHOUT_EFFECT[word]
+    for word in sorted(set(options) & IGNORED_OPTIONS.keys()):
+        why = IGNORED_OPTIONS[word]
         service.problems.warn(item.place, path, f"{word!r} has no effect: {why}")
+    for word in sorted(set(options) - SHORT_OPTIONS - {""}):
+        service.problems.warn(item.place, path, f"unknown option {word!r} has no effect")
+    last_first = options[::-1]
     source = parts[0] if len(parts) == 2 else ""
     return Mount(
         type=MOUNT_TYPE_BIND if source.startswith((".", "/", "~")) else MOUNT_TYPE_VOLUME,
         source=source,
         target=parts[-1],
-        read_only="ro" in options,
+        read_only=next((word == "ro" for word in last_first if word in {"ro", "rw"}), False),
         no_copy="nocopy" in options,
-        propagation=next((word for word in options if word in PROPAGATIONS), ""),
+        propagation=next((word for word in last_first if word and word in PROPAGATIONS), ""),
     )
 
 
@@ -138,19 +170,19 @@ def _long(volume: Reader) -> Mount:
     tmpfs, bind, named = (volume.section(key) for key in ("tmpfs", "bind", "volume"))
     if tmpfs is not None:
         mount.tmpfs_bytes = tmpfs.size_bytes("size")
-        mount.tmpfs_mode = read_mode(tmpfs)
+        mount.tmpfs_mode = read_mode(tmpfs) or 0
         mount.in_memory = mount.type == MOUNT_TYPE_EPHEMERAL
         tmpfs.done()
     if bind is not None:
         mount.propagation = bind.text("propagation")
         mount.create = bind.boolean("create_host_path")
-        bind.pass_over(OF_BINDS)
+        bind.pass_over(IGNORED_BIND_KEYS)
         bind.done()
     if named is not None:
         mount.no_copy = named.boolean("nocopy")
         named.pass_over({"labels": "give them to the volume itself"})
         named.done({"subpath": "mount the whole volume"})
-    volume.pass_over({"consistency": WITHOUT_EFFECT["consistent"]})
+    volume.pass_over({"consistency": IGNORED_OPTIONS["consistent"]})
     volume.done({"image": "copy its files into the service's own image"})
     return mount
 
@@ -165,7 +197,7 @@ def _resolve(
     if mount.type == MOUNT_TYPE_BIND:
         if not mount.source:
             add(place, path, "a bind needs a source", "a path on the node")
-        mount.source = str(context.path(mount.source, place))
+        mount.source = from_system(str(context.path(mount.source, place)))
     elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
         if mount.source in volumes:
             mount.source = volumes[mount.source]

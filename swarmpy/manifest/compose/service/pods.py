@@ -67,19 +67,27 @@ def join(
             continue
         _move(name, specs.pop(name), host)
         joined[name] = host
-        gone, kept = context.stored_name(name), host.name
-        for spec in specs.values():
-            waits = {one.service: one for one in spec.depends_on}
-            if gone in waits:
-                condition = waits.pop(gone).condition
-                if spec is not host:
-                    waits.setdefault(kept, Dependency(service=kept, condition=condition))
-                del spec.depends_on[:]
-                spec.depends_on.extend(waits.values())
         where = mode.removeprefix(PREFIX)
         place, path = section.place_of("network_mode"), section.path_of("network_mode")
         section.problems.warn(place, path, f"{name} runs inside the tasks of {where}")
+    hosts = {context.stored_name(name): host.name for name, host in joined.items()}
+    for spec in specs.values():
+        _redirect_dependencies(spec, hosts)
     return joined
+
+
+def _redirect_dependencies(spec: ServiceSpec, hosts: Mapping[str, str]) -> None:
+    """Replace each dependency on a moved service with one on the service that hosts it."""
+    moved = [dependency for dependency in spec.depends_on if dependency.service in hosts]
+    if not moved:
+        return
+    kept = {entry.service: entry for entry in spec.depends_on if entry.service not in hosts}
+    for dependency in moved:
+        host = hosts[dependency.service]
+        if host != spec.name:
+            kept.setdefault(host, Dependency(service=host, condition=dependency.condition))
+    del spec.depends_on[:]
+    spec.depends_on.extend(kept.values())
 
 
 def _move(name: str, moved: ServiceSpec, host: ServiceSpec) -> None:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Mapping
+from dataclasses import dataclass
 from ipaddress import ip_address
+from typing import TypeVar
 
 from swarmpy.core.model.protocol import KNOWN, PROTOCOLS, TCP
+from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.tree import Fields, Place, Value
+from swarmpy.manifest.tree import Fields, Place, Scalar, Value, canonical_text
 from swarmpy.manifest.units import port_range
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_TCP,
@@ -17,100 +20,126 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 
+T = TypeVar("T")
+
 MODES = {
     "ingress": PUBLISH_MODE_MESH,
     "mesh": PUBLISH_MODE_MESH,
     "host": PUBLISH_MODE_HOST,
     "routed": PUBLISH_MODE_ROUTED,
 }
-EVERYWHERE = ("", "0.0.0.0", "[::]", "::")  # noqa: S104  # what people write for all addresses
-CHOSEN = ("", "0")
-SHAPE = "[[ADDRESS:]PUBLISHED:]TARGET[/" + "|".join(PROTOCOLS) + "]"
+ANY_ADDRESS = ("", "0.0.0.0", "[::]", "::")  # noqa: S104
+ANY_PORT = ("", "0")
+SHORT_SYNTAX = "[[ADDRESS:]PUBLISHED:]TARGET[/" + "|".join(PROTOCOLS) + "]"
 
 
-def read_ports(service: Reader) -> list[PortConfig]:
-    ports: list[PortConfig] = []
+@dataclass(frozen=True, slots=True)
+class _PortRange:
+    """One item of `ports`."""
+
+    settings: PortConfig
+    pairs: list[tuple[int, int]]
+    """(published, target) for each port; a published port of 0 is assigned by the swarm."""
+    host: str
+    host_place: Place
+
+
+def read_ports(service: Reader, context: Context) -> list[PortConfig]:
+    """Return one config per port. Of equal address, ports and protocol, the last one is kept."""
+    ports: dict[tuple[str, int, int, int], PortConfig] = {}
     for path, item in service.items("ports"):
         if isinstance(item, Fields):
-            ports.extend(_long(Reader(item, path, service.problems)))
+            entry = _long(Reader(item, path, service.problems))
         else:
-            ports.extend(_short(item, path, service))
-    return ports
+            entry = _short(item, path, service)
+        if entry is None:
+            continue
+        context.budget.charge(item.place, 5 * len(entry.pairs))
+        is_published = _bind(entry, path, service)
+        host = "" if entry.host in ANY_ADDRESS else entry.host.strip("[]")
+        for published, target in entry.pairs:
+            config = PortConfig(target=target, published=published if is_published else 0)
+            config.MergeFrom(entry.settings)
+            ports[host, published, target, config.protocol] = config
+    return list(ports.values())
 
 
-def _short(item: Value, path: str, service: Reader) -> Iterator[PortConfig]:
-    text = as_text(item, path, service.problems)
-    if text is None:
-        return
-    where, slash, protocol = text.partition("/")
-    address, _, target = where.rpartition(":")
+def _short(item: Value, path: str, service: Reader) -> _PortRange | None:
+    if not isinstance(item, Scalar):
+        as_text(item, path, service.problems)  # records the error
+        return None
+    numbers, _, protocol = canonical_text(item).partition("/")
+    protocol = protocol.lower() or TCP
+    address, _, target = numbers.rpartition(":")
     host, _, published = address.rpartition(":")
-    fault = f"protocol {protocol!r} is not {KNOWN}" if protocol not in PROTOCOLS else ""
     pairs = _pairs(published, target)
-    if (slash and fault) or pairs is None:
-        service.problems.add(item.place, path, f"found {text!r}", SHAPE, slash and fault)
-        return
-    for one_published, one_target in pairs:
-        config = PortConfig(
-            protocol=PROTOCOLS[protocol or TCP], target=one_target, published=one_published
-        )
-        _bind(config, host, item.place, path, service)
-        yield config
+    if protocol not in PROTOCOLS or pairs is None:
+        detail = "" if protocol in PROTOCOLS else f"protocol {protocol!r} is not {KNOWN}"
+        service.problems.add(item.place, path, f"found {item.text!r}", SHORT_SYNTAX, detail)
+        return None
+    return _PortRange(PortConfig(protocol=PROTOCOLS[protocol]), pairs, host, item.place)
 
 
-def _bind(config: PortConfig, host: str, place: Place, path: str, service: Reader) -> None:
-    """Let a port answer at one address; one that is no other node's is not published."""
-    if host in EVERYWHERE:
-        return
+def _bind(entry: _PortRange, path: str, service: Reader) -> bool:
+    """Apply the host address. Return False for a loopback address, which is not published."""
+    host, place = entry.host, entry.host_place
+    if host in ANY_ADDRESS:
+        return True
     try:
         address = ip_address("127.0.0.1" if host == "localhost" else host.strip("[]"))
     except ValueError:
-        service.problems.add(place, path, f"found {host!r}", f"an IP address, or {SHAPE}")
-        return
+        service.problems.add(place, path, f"found {host!r}", f"an IP address, or {SHORT_SYNTAX}")
+        return True
     if not address.is_loopback:
-        config.address = str(address)
-        return
-    config.mode, config.published = PUBLISH_MODE_ROUTED, 0
-    service.problems.warn(place, path, f"is not published: {host} is not the swarm's")
+        entry.settings.address = str(address)
+        return True
+    entry.settings.mode = PUBLISH_MODE_ROUTED
+    service.problems.warn(place, path, f"is not published: {host} is a loopback address")
+    return False
 
 
 def _pairs(published: str, target: str) -> list[tuple[int, int]] | None:
-    """Return (published, target) for each port, 0 for one to be chosen; None when unclear."""
+    """Return (published, target) for each port of two ranges; None if they are invalid."""
     targets = port_range(target)
     if targets is None:
         return None
-    if published in CHOSEN:
+    if published in ANY_PORT:
         return [(0, port) for port in targets]
     publish = port_range(published)
     if publish is None or len(targets) not in {1, len(publish)}:
         return None
-    if len(targets) == 1:  # each of the range leads there
+    if len(targets) == 1:  # every port of the range forwards to the one target
         return [(port, targets[0]) for port in publish]
     return list(zip(publish, targets, strict=True))
 
 
-def _long(port: Reader) -> Iterator[PortConfig]:
-    target = port.integer("target", least=1)
-    published = port.text("published")
+def _long(port: Reader) -> _PortRange | None:
+    target = port.integer("target", least=1, most=65535)
+    published = port.scalar("published", "a port", str, "")
     pairs = _pairs(published, str(target))
     if pairs is None and target:
         port.fault("published", f"found {published!r}", "a port from 1 to 65535")
     if not port.has("target"):
         port.fault("target", "is missing", "the port inside the container")
-    config = PortConfig(
+    settings = PortConfig(
         name=port.text("name"),
-        protocol=port.choice("protocol", PROTOCOLS, PROTOCOL_TCP),
-        mode=port.choice("mode", MODES, PUBLISH_MODE_MESH),
+        protocol=_keyword(port, "protocol", PROTOCOLS, PROTOCOL_TCP),
+        mode=_keyword(port, "mode", MODES, PUBLISH_MODE_MESH),
     )
-    port.pass_over({"app_protocol": "a port passes on whatever is sent to it"})
+    port.pass_over({"app_protocol": "ports forward any application protocol"})
     host, place = port.text("host_ip"), port.place_of("host_ip")
     extension = port.section(EXTENSION)
     if extension is not None:
-        config.proxy_protocol = extension.boolean("proxy_protocol")
-        config.snat = extension.boolean("snat")
+        settings.proxy_protocol = extension.boolean("proxy_protocol")
+        settings.snat = extension.boolean("snat")
         extension.done()
     port.done()
-    for one_published, one_target in pairs or ():
-        config.published, config.target = one_published, one_target
-        _bind(config, host, place, port.path, port)
-        yield config
+    return _PortRange(settings, pairs, host, place) if pairs else None
+
+
+def _keyword(port: Reader, key: str, choices: Mapping[str, T], default: T) -> T:
+    """Like `Reader.choice`, but case-insensitive, and an empty string means the default."""
+    expected = "one of " + ", ".join(choices)
+    return port.scalar(
+        key, expected, lambda text: choices.get(text.lower()) if text else default, default
+    )

@@ -54,10 +54,8 @@ def read_service(
             containers=[container(name, service)],
             networks=read_attachments(service, around.networks, context),
         ),
-        endpoint=EndpointSpec(ports=read_ports(service)),
-        depends_on=read_dependencies(
-            service, around.services.keys() - around.left_out.keys(), context
-        ),
+        endpoint=EndpointSpec(ports=read_ports(service, context)),
+        depends_on=read_dependencies(service, around.active_services, context),
     )
     if service.text("network_mode") == "none":
         spec.task.containers[0].host.no_network = True
