@@ -1,4 +1,0 @@
-services:
-  web:
-    image: hello:1
-    volumes: ['/a:/data', '/b:/data']

@@ -1,7 +1,0 @@
-services:
-  web:
-    image: hello:1
----
-services:
-  web:
-    image: hello:1
