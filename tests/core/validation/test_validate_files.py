@@ -19,7 +19,10 @@ from swarmpy.testing.builders import service_spec
         (ConfigSpec(name="a", entries={"..k": b""}), "entries: has the key '..k'"),
         (ConfigSpec(name="a", entries={"k/x": b""}), "entries: has the key 'k/x'"),
         (ConfigSpec(name="a", entries={"": b"x"}), "entries: has the key ''"),
-        (ConfigSpec(name="a", entries={"k": bytes(DATA_MAX_BYTES), "l": b"x"}), "has 1048577 bytes"),
+        (
+            ConfigSpec(name="a", entries={"k": bytes(DATA_MAX_BYTES), "l": b"x"}),
+            "has 1048577 bytes",
+        ),
         (ConfigSpec(name="a", data=b"{{.Nope}}", template=True), "data: has {{.Nope}}"),
         (
             ConfigSpec(name="a", entries={"k": b"{{"}, template=True),

@@ -135,8 +135,8 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             "networks[a].driver",
         ),
         (
-            StackSpec(name="shop", configs=[ConfigSpec(name="c", data=b"x" * 600_000)]),
-            "configs[c].data: has 600000 bytes",
+            StackSpec(name="shop", configs=[ConfigSpec(name="c", data=b"x" * 1_100_000)]),
+            "configs[c].data: has 1100000 bytes",
         ),
         (StackSpec(name="shop", secrets=[SecretSpec(name="")]), "secrets[].name: '' is not a name"),
         (
