@@ -1,1 +1,1 @@
-"""Reads what people write: YAML with positions, all faults at once."""
+"""Loads and exports Compose files, and parses YAML with source positions."""

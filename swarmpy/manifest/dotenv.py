@@ -105,7 +105,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
         InvalidManifest: a line has no name.
     """
     values: dict[str, str | None] = {}
-    for number, raw_line in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
+    for number, raw_line in enumerate(_normalized(text).split("\n"), 1):
         line = raw_line.removesuffix("\r").lstrip(_WHITESPACE)
         if not line or line.startswith("#"):
             continue
@@ -117,7 +117,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
 
 
 def _parse(text: str, file: str) -> Iterator[_Assignment]:
-    text = text.removeprefix("\ufeff")
+    text = _normalized(text)
     position, line, counted = 0, 1, 0
     quote_end = None
     while (start := _skip(_SKIPPED.match, text, position)) < len(text):
@@ -150,6 +150,12 @@ def _parse(text: str, file: str) -> Iterator[_Assignment]:
                 place, name, text[position:end].partition(" #")[0].rstrip(_WHITESPACE)
             )
             position = end
+
+
+def _normalized(text: str) -> str:
+    """Remove a byte order mark, and convert the line endings of a file that has only CRs."""
+    text = text.removeprefix("\ufeff")
+    return text if "\n" in text else text.replace("\r", "\n")
 
 
 def _skip(match_at: Callable[[str, int], re.Match[str] | None], text: str, position: int) -> int:

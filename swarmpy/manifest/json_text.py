@@ -36,8 +36,8 @@ def _is_json(text: str) -> bool:
             return False
 
 
-def _escape(found: re.Match[str]) -> str:
-    if found["pair"]:
-        character = json.loads(f'"{found[0]}"')
+def _escape(match: re.Match[str]) -> str:
+    if match["pair"]:
+        character = json.loads(f'"{match[0]}"')
         return f"\\U{ord(character):08x}"
-    return f"\\u{ord(found[0]):04x}" if found["raw"] else found[0]
+    return f"\\u{ord(match[0]):04x}" if match["raw"] else match[0]

@@ -8,8 +8,8 @@ INPUT_MAX_BYTES = 32 << 20
 """Per file, and for all the YAML files of a Compose project together."""
 CONTENT_MAX_BYTES = 1 << 20
 """Per config or secret."""
-WRITTEN_VALUES_MAX = 1_000_000
-"""Keys, scalars, lists and mappings written in one file."""
+WRITTEN_VALUES_MAX = 700_000
+"""Keys, scalars, lists and mappings written in one file. Counting that many takes under 1 s."""
 EXPANDED_VALUES_MAX = 2_000_000
 EXPANDED_TEXT_MAX = 64 << 20
 """Values and characters after aliases, variables, `extends` and env files are expanded."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,6 +39,18 @@ class LoadedStack:
     """Images that must be built before the stack is deployed."""
 
 
+@contextmanager
+def _gc_paused() -> Iterator[None]:
+    """Pause the cyclic GC, which would scan a large tree again and again without freeing any."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def load_stack(
     paths: Sequence[Path],
     *,
@@ -58,6 +72,17 @@ def load_stack(
     """
     if not paths:
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
+    with _gc_paused():
+        return _load(paths, name, environment, profiles, elsewhere)
+
+
+def _load(
+    paths: Sequence[Path],
+    name: str | None,
+    environment: Mapping[str, str],
+    profiles: Collection[str],
+    elsewhere: Elsewhere,
+) -> LoadedStack:
     directory = paths[0].absolute().parent
     problems = Problems()
     sources = Sources(problems)

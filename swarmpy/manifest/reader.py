@@ -1,6 +1,6 @@
-"""Reads one mapping field by field: right kinds are returned, wrong ones recorded with their place.
+"""Reads a mapping key by key, with type checks. Errors are recorded with their position.
 
-Every question names a key; `done` then records each key that nobody asked for.
+Each accessor marks its key as known, and `done` reports all other keys.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ from swarmpy.pb.types_pb2 import Budget
 T = TypeVar("T")
 
 INTEGER_MAX = (1 << 31) - 1
-"""More than anything that is counted here."""
+"""The default upper bound of numbers."""
 EXTENSION = "x-swarmpy"
-"""The one of the keys that begin with x- that says something to us."""
+"""The extension key for settings that Compose has no keys for."""
 
 
 class Reader:
-    """A mapping at `path`. A value of the wrong kind counts as absent once it is recorded."""
+    """The mapping at `path`. A value of the wrong type is reported, then treated as absent."""
 
     def __init__(self, value: Value, path: str, problems: Problems) -> None:
         self.path = path
         self.problems = problems
         self.place = value.place
         self._fields = as_fields(value, path, problems)
-        self._asked: set[str] = set()
+        self._known_keys: set[str] = set()
 
-    # Where things are
+    # Keys and positions
 
     def path_of(self, key: str) -> str:
         return f"{self.path}.{key}" if self.path else key
@@ -51,12 +51,12 @@ class Reader:
         return entry.value.place if entry else self.place
 
     def has(self, key: str) -> bool:
-        """Tell whether the key is there with a value that is not null."""
+        """Return whether the key is present and not null."""
         return self.value(key) is not None
 
     def value(self, key: str) -> Value | None:
-        """Return the value as it stands; None when it is absent or null."""
-        self._asked.add(key)
+        """Return the raw value, or None if it is absent or null."""
+        self._known_keys.add(key)
         entry = self._fields.entries.get(key)
         if entry is None or is_nothing(entry.value):
             return None
@@ -96,16 +96,16 @@ class Reader:
         return number
 
     def boolean(self, key: str, *, default: bool = False) -> bool:
-        """Return true or false; the words of YAML 1.1 for them are understood with a warning."""
+        """Return a boolean. YAML 1.1 forms such as `yes` are accepted with a warning."""
         value = self.value(key)
-        old = scalars.OLD_BOOLEANS.get(value.text.lower()) if isinstance(value, Scalar) else None
-        if old is None or not isinstance(value, Scalar):
+        legacy = scalars.OLD_BOOLEANS.get(value.text.lower()) if isinstance(value, Scalar) else None
+        if legacy is None or not isinstance(value, Scalar):
             return self.scalar(
                 key, "true or false", lambda text: scalars.as_boolean(text.lower()), default
             )
-        what = f"{value.text!r} is text in YAML 1.2, and taken for {str(old).lower()}"
+        what = f"{value.text!r} is a YAML 1.1 boolean, read as {str(legacy).lower()}"
         self.problems.warn(value.place, self.path_of(key), what)
-        return old
+        return legacy
 
     def duration_s(self, key: str, default: float = 0.0) -> float:
         return self.scalar(key, "a duration such as 1m30s", units.duration_s, default)
@@ -114,20 +114,22 @@ class Reader:
         return self.scalar(key, "a size such as 512m", units.size_bytes, default)
 
     def ratio(self, key: str) -> float:
-        return self.scalar(key, "a share such as 70%, or 0.7", units.ratio, 0.0)
+        return self.scalar(key, "a ratio such as 70% or 0.7", units.ratio, 0.0)
 
     def budget(self, key: str) -> Budget:
-        return self.scalar(key, "a number of tasks or a share such as 25%", units.budget, Budget())
+        return self.scalar(
+            key, "a number of tasks or a percentage such as 25%", units.budget, Budget()
+        )
 
     def choice(self, key: str, choices: Mapping[str, T], default: T) -> T:
         return self.scalar(key, "one of " + ", ".join(filter(None, choices)), choices.get, default)
 
-    def scalar(self, key: str, expected: str, meaning: Callable[[str], T | None], default: T) -> T:
-        """Return what `meaning` makes of a text; where that is None, `expected` was not found."""
+    def scalar(self, key: str, expected: str, parse: Callable[[str], T | None], default: T) -> T:
+        """Parse a scalar with `parse`. If that returns None, record an error with `expected`."""
         value = self.value(key)
         if value is None:
             return default
-        found = meaning(canonical_text(value)) if isinstance(value, Scalar) else None
+        found = parse(canonical_text(value)) if isinstance(value, Scalar) else None
         if found is None:
             what = repr(value.text) if isinstance(value, Scalar) else kind_of(value)
             self.fault(key, f"found {what}", expected)
@@ -148,14 +150,14 @@ class Reader:
             yield f"{self.path_of(key)}[{number}]", item
 
     def readers(self, key: str, refused: Mapping[str, str] | None = None) -> Iterator[Reader]:
-        """Yield a reader of each mapping in a list; it is `done` before the next one."""
+        """Yield a reader for each mapping in a list, and call its `done` afterwards."""
         for path, item in self.items(key):
             reader = Reader(item, path, self.problems)
             yield reader
             reader.done(refused)
 
     def texts(self, key: str) -> list[str]:
-        """Return a list of texts."""
+        """Return a list of strings."""
         return [
             text
             for path, item in self.items(key)
@@ -163,7 +165,7 @@ class Reader:
         ]
 
     def one_or_more(self, key: str) -> list[str]:
-        """Return a list of texts, or the only one."""
+        """Return a list of strings; a single string counts as a list of one."""
         if isinstance(self.value(key), Items):
             return self.texts(key)
         return [text] if (text := self.text(key)) else []
@@ -174,14 +176,14 @@ class Reader:
         if isinstance(value, Items):
             pairs: dict[str, str | None] = {}
             for text in self.texts(key):
-                name, equals, word = text.partition("=")
-                pairs[name] = word if equals else None
+                name, equals, item_value = text.partition("=")
+                pairs[name] = item_value if equals else None
             return pairs
         section = self.section(key)
         return section.texts_by_key() if section else {}
 
     def entries(self) -> Mapping[str, Entry]:
-        """Return the mapping as it stands."""
+        """Return the raw entries, without marking any key as known."""
         return self._fields.entries
 
     def names(self) -> list[str]:
@@ -194,7 +196,7 @@ class Reader:
         return None if value is None else Reader(value, self.path_of(key), self.problems)
 
     def sections(self, key: str) -> Iterator[tuple[str, Reader]]:
-        """Yield each name under `key` with its mapping; null stands for an empty one."""
+        """Yield each name under `key` with its mapping. Null counts as an empty mapping."""
         outer = self.section(key)
         if outer is None:
             return
@@ -206,7 +208,7 @@ class Reader:
                 yield name, reader
 
     def texts_by_key(self) -> dict[str, str | None]:
-        """Return the whole mapping as texts; null is None."""
+        """Return the whole mapping with string values; null becomes None."""
         found: dict[str, str | None] = {}
         for key, entry in self._fields.entries.items():
             if is_nothing(entry.value):
@@ -218,27 +220,27 @@ class Reader:
         return found
 
     def pass_over(self, reasons: Mapping[str, str]) -> None:
-        """Warn of each key that is there and has no effect, with the reason."""
-        for key, why in reasons.items():
+        """Warn about each of these keys that is present, with the reason why it has no effect."""
+        for key, reason in reasons.items():
             if self.has(key):
                 place = self._fields.entries[key].key_place
-                self.problems.warn(place, self.path_of(key), f"has no effect: {why}")
+                self.problems.warn(place, self.path_of(key), f"has no effect: {reason}")
 
     def filled(self, key: str) -> dict[str, str]:
-        """Return the pairs under `key`, of which those without a value are empty."""
+        """Like `pairs`, but a name without a value gets an empty string."""
         return {name: value or "" for name, value in self.pairs(key).items()}
 
     def done(self, refused: Mapping[str, str] | None = None) -> None:
-        """Record every key that nobody asked for; `refused` says what to do about known ones."""
+        """Report every key that was not read. `refused` maps unsupported keys to their remedy."""
         for key, entry in self._fields.entries.items():
             if refused and key in refused:
                 what = f"{key!r} is not supported"
                 self.problems.add(entry.key_place, self.path_of(key), what, remedy=refused[key])
-            elif key not in self._asked and (not key.startswith("x-") or key == EXTENSION):
+            elif key not in self._known_keys and (not key.startswith("x-") or key == EXTENSION):
                 path = self.path or "top level"
-                self.problems.unknown_key(entry.key_place, path, key, self._asked)
+                self.problems.unknown_key(entry.key_place, path, key, self._known_keys)
             elif key.startswith("x-s") and key != EXTENSION and nearest(key, (EXTENSION,)):
-                what = f"{key!r} says nothing to us: {nearest(key, (EXTENSION,))}"
+                what = f"{key!r} is ignored, {nearest(key, (EXTENSION,))}"
                 self.problems.warn(entry.key_place, self.path or "top level", what)
 
 

@@ -1,4 +1,4 @@
-"""Checks the times that a manifest gives a cron job."""
+"""Validates the schedule of a cron job in a manifest."""
 
 from __future__ import annotations
 
@@ -6,9 +6,14 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader
 
+SCHEDULE_MAX_CHARS = 1000
+
 
 def check_schedule(cron: Reader, key: str, schedule: str, zone: str) -> None:
-    """Record at `key` why a schedule, or a time zone, means no times."""
+    """Record an error at `key` if the schedule or the time zone is invalid."""
+    if len(schedule) > SCHEDULE_MAX_CHARS:
+        cron.fault(key, "is too long", f"at most {SCHEDULE_MAX_CHARS} characters")
+        return
     try:
         parse(schedule, zone)
     except InvalidInput as error:

@@ -111,6 +111,8 @@ def scalars_in(value: Value | None) -> Iterator[Scalar]:
         case Fields():
             for entry in value.entries.values():
                 yield from scalars_in(entry.value)
+        case None:
+            pass
 
 
 class TreeSizes:

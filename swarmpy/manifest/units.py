@@ -1,4 +1,4 @@
-"""Durations, sizes and ports as people write them."""
+"""Parses durations, sizes, ratios, budgets and port ranges."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def size_bytes(text: str) -> int | None:
 
 
 def ratio(text: str) -> float | None:
-    """Return 0.7 for "70%" as for "0.7"; None when it is neither, or less than 0."""
+    """Parse "70%" or "0.7" into 0.7; None if it is invalid or negative."""
     try:
         number = float(text.removesuffix("%"))
     except ValueError:
@@ -54,7 +54,7 @@ def ratio(text: str) -> float | None:
 
 
 def budget(text: str) -> Budget | None:
-    """Return what "3" tasks or "25%" of them allow; None when it is neither."""
+    """Parse a number of tasks ("3") or a percentage ("25%"); None if it is invalid."""
     number = text.removesuffix("%")
     if not number.isdecimal() or len(number) > 9:
         return None

@@ -15,10 +15,7 @@ _RESTORE = str.maketrans({placeholder: char for char, placeholder in _PLACEHOLDE
 _LEADING_INDICATOR = re.compile(r"((?:[\[{,]|:\s)\s*+)([:?])(?=[^\s,\[\]{}])")
 _POSSIBLE_INDICATOR = re.compile(r"[:?](?<=[\s\[{,].)[^\s,\[\]{}]")  # much faster to search for
 _ANCHOR = re.compile(r"(?<![^\s\[{,])[&*]([!-+\--9;-Z\\^-z|~]+)")
-_UNSUPPORTED_IN_POSSIBLE_INDICATOR = re.compile(
-    r"[:?](?<=[\s\[{,].)[^\s,\[\]{}]"
-)  # much faster to search for
-_ANCHOR = re.compile(r"[^0-9A-Za-z_-]")
+_UNSUPPORTED_IN_ANCHOR = re.compile(r"[^0-9A-Za-z_-]")
 
 
 def hide_indicators(text: str) -> str:

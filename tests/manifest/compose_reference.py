@@ -62,7 +62,7 @@ def _reference_ports(service: Mapping[str, Any]) -> set[tuple[object, ...]]:
             if address in _LOOPBACK:
                 ports.add(("", 0, port["target"], protocol, "routed"))
             else:
-                host = "" if address in {"0.0.0.0", "::"} else address  # noqa: S104
+                host = "" if address in {"0.0.0.0", "::"} else address
                 ports.add(
                     (host, published, port["target"], protocol, mode.replace("ingress", "mesh"))
                 )

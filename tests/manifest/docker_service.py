@@ -1,4 +1,7 @@
-"""Reads a service as Docker's API has it: https://docs.docker.com/engine/api/v1.41/#tag/Service."""
+"""Converts a service of Docker's API to a ServiceSpec.
+
+Source: https://docs.docker.com/engine/api/v1.41/#tag/Service
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What Docker's own client makes of a Compose file: it deploys to an engine that takes notes."""
+"""Runs `docker stack deploy` against a fake engine that records the requests."""
 
 from __future__ import annotations
 
@@ -17,37 +17,37 @@ PROGRAM = shutil.which("docker")
 
 
 class _Engine(BaseHTTPRequestHandler):
-    """Manages a swarm without services, and believes everything."""
+    """A manager of an empty swarm that accepts every request."""
 
-    asked: dict[str, list[dict[str, Any]]]
-    """Path -> what it was asked to create there."""
+    created: dict[str, list[dict[str, Any]]]
+    """API path -> the objects created there."""
     protocol_version = "HTTP/1.1"
 
     def do_HEAD(self) -> None:
-        self._answer({})
+        self._respond({})
 
     def do_GET(self) -> None:
         kind, *name = self._path()
         if kind == "info":
-            self._answer({"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}})
+            self._respond({"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}})
         elif name:
-            self._answer({"message": f"there is no {name[0]}"}, 404)
+            self._respond({"message": f"there is no {name[0]}"}, 404)
         else:
-            rows = self.asked.get(kind, []) if kind in {"configs", "secrets"} else []
-            self._answer([{"ID": one["ID"], "Spec": one} for one in rows])
+            rows = self.created.get(kind, []) if kind in {"configs", "secrets"} else []
+            self._respond([{"ID": item["ID"], "Spec": item} for item in rows])
 
     def do_POST(self) -> None:
-        asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        rows = self.asked.setdefault(self._path()[0], [])
-        asked["ID"] = f"id{len(rows)}"
-        rows.append(asked)
-        self._answer({"ID": asked["ID"], "Id": asked["ID"]}, 201)
+        created = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        rows = self.created.setdefault(self._path()[0], [])
+        created["ID"] = f"id{len(rows)}"
+        rows.append(created)
+        self._respond({"ID": created["ID"], "Id": created["ID"]}, 201)
 
     def _path(self) -> list[str]:
         return self.path.partition("?")[0].removeprefix(f"/v{VERSION}").split("/")[1:]
 
-    def _answer(self, said: object, status: int = 200) -> None:
-        body = json.dumps(said).encode()
+    def _respond(self, content: object, status: int = 200) -> None:
+        body = json.dumps(content).encode()
         self.send_response(status)
         self.send_header("Api-Version", VERSION)
         self.send_header("Content-Type", "application/json")
@@ -57,14 +57,14 @@ class _Engine(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  its own name for it
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 def services_of_docker(file: Path, stack: str, environment: dict[str, str]) -> list[dict[str, Any]]:
-    """Return the services that `docker stack deploy` asks for, as the engine's API has them."""
+    """Return the services that `docker stack deploy` creates, in the format of the engine's API."""
     assert PROGRAM is not None
-    asked: dict[str, list[dict[str, Any]]] = {}
-    with answering(type("Engine", (_Engine,), {"asked": asked})) as address:
+    created: dict[str, list[dict[str, Any]]] = {}
+    with answering(type("Engine", (_Engine,), {"created": created})) as address:
         done = subprocess.run(
             [PROGRAM, "stack", "deploy", "--resolve-image=never", "-c", str(file), stack],
             env={"PATH": os.environ["PATH"], "DOCKER_HOST": f"tcp://{address}"} | environment,
@@ -74,4 +74,4 @@ def services_of_docker(file: Path, stack: str, environment: dict[str, str]) -> l
             check=False,
         )
     assert done.returncode == 0, done.stderr
-    return asked["services"]
+    return created["services"]

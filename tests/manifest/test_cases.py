@@ -1,10 +1,10 @@
-"""Bad manifests, and exactly what people are told about each.
+"""Golden tests of the messages for invalid or suspicious manifests.
 
-A case is one file, and beside it the text that it leads to: `cases/compose/tabs.yaml` and
-`cases/compose/tabs.txt`. A directory in `cases` has one reader, named in READERS. Files that cases
-refer to are in a directory beside them, such as `cases/compose/files`.
+A case is a manifest and its expected output: `cases/compose/tab.yaml` and `cases/compose/tab.txt`.
+READERS has the loader for each directory of `cases`. Files that cases refer to are in a
+subdirectory, such as `cases/compose/files`.
 
-    python -m tests.manifest.test_cases      writes the texts anew: read the difference
+    python -m tests.manifest.test_cases      records the outputs again; review the diff
 """
 
 from __future__ import annotations
@@ -21,25 +21,26 @@ from swarmpy.manifest.load import load_stack
 CASES = Path(__file__).parent / "cases"
 
 
-def read_compose(path: Path) -> None:
-    load_stack([path], name="shop", environment={})
+def read_compose(path: Path) -> list[str]:
+    return load_stack([path], name="shop", environment={}).warnings
 
 
-READERS: dict[str, Callable[[Path], None]] = {"compose": read_compose}
+READERS: dict[str, Callable[[Path], list[str]]] = {"compose": read_compose}
 
 
-def told(case: Path) -> str:
-    """Return what is said about a manifest; its own directory is left out of it."""
+def messages(case: Path) -> str:
+    """Return a manifest's errors or, if it has none, its warnings, without its directory."""
     here = Path.cwd()
     os.chdir(case.parent)
     try:
-        READERS[case.parent.name](Path(case.name))
+        warnings = READERS[case.parent.name](Path(case.name))
     except SwarmPyError as error:
         text = f"{error.message}\nhint: {error.remedy}\n" if error.remedy else f"{error.message}\n"
         return text.replace(f"{case.parent}/", "")
     finally:
         os.chdir(here)
-    return "nothing is wrong\n"
+    text = "".join(f"warning: {warning}\n" for warning in warnings) or "no messages\n"
+    return text.replace(f"{case.parent}/", "")
 
 
 def cases() -> list[Path]:
@@ -49,14 +50,14 @@ def cases() -> list[Path]:
 
 
 @pytest.mark.parametrize("case", cases(), ids=lambda case: f"{case.parent.name}-{case.stem}")
-def test_a_bad_manifest_is_told_what_is_wrong_with_it(case: Path) -> None:
-    assert told(case) == case.with_suffix(".txt").read_text()
+def test_messages_match_the_golden_file(case: Path) -> None:
+    assert messages(case) == case.with_suffix(".txt").read_text()
 
 
-def test_each_text_belongs_to_a_case() -> None:
+def test_every_golden_file_has_a_case() -> None:
     assert {text.with_suffix(".yaml") for text in CASES.glob("*/*.txt")} == set(cases())
 
 
 if __name__ == "__main__":
-    for one in cases():
-        one.with_suffix(".txt").write_text(told(one))
+    for path in cases():
+        path.with_suffix(".txt").write_text(messages(path))

@@ -55,7 +55,7 @@ services:
     image: hello:1
     entrypoint: ["/bin/sh", "-c"]
     command: "serve --name 'two words'"
-    environment: {A: 1, B: null, C: "${WHO:-nobody}"}
+    environment: {A: 1, B: null, C: "${WHO:-guest}"}
     ports:
       - "8080:80"
       - {target: 53, published: "5353", protocol: udp, mode: host}
@@ -93,7 +93,7 @@ secrets: {key: {environment: KEY}}
 @pytest.mark.parametrize(
     "port", ["'132:132/sctp'", "{target: 132, published: 132, protocol: sctp}"]
 )
-def test_a_port_may_be_of_sctp(load: Load, port: str) -> None:
+def test_sctp_ports(load: Load, port: str) -> None:
     web = only(load(f"services: {{web: {{image: 'a:1', ports: [{port}]}}}}"))
     assert list(web.endpoint.ports) == [
         PortConfig(protocol=PROTOCOL_SCTP, target=132, published=132)
@@ -107,7 +107,7 @@ def test_a_whole_service_is_read(load: Load) -> None:
     assert (web.name, container.image) == ("shop_web", "hello:1")
     assert list(container.command) == ["/bin/sh", "-c"]
     assert list(container.args) == ["serve", "--name", "two words"]
-    assert dict(container.environment) == {"A": "1", "C": "nobody"}
+    assert dict(container.environment) == {"A": "1", "C": "guest"}
     assert [(p.published, p.target) for p in web.endpoint.ports] == [(8080, 80), (5353, 53)]
     assert web.endpoint.ports[1].protocol == PROTOCOL_UDP
     assert web.endpoint.ports[1].mode == PUBLISH_MODE_HOST
@@ -147,16 +147,16 @@ def test_a_whole_service_is_read(load: Load) -> None:
         ("image: x, deploy: {replicas: many}", "replicas: found 'many', expected a whole number"),
         ("image: x, deploy: {replicas: -1}", "-1 is too small"),
         ("image: x, deploy: {endpoint_mode: both}", "endpoint_mode: found 'both', expected one of"),
-        ("image: x, deploy: {mode: global, replicas: 2}", "has no meaning in mode global"),
+        ("image: x, deploy: {mode: global, replicas: 2}", "cannot be set in mode global"),
         ("image: x, build: {dockerfil: x}", "did you mean 'dockerfile'?"),
         ("image: x, volumes: ['nowhere:/x']", "volume 'nowhere' is not declared"),
         ("image: x, networks: [nowhere]", "network 'nowhere' is not declared"),
         ("image: x, secrets: [nowhere]", "'nowhere' is not declared"),
         ("image: x, depends_on: [nowhere]", "service 'nowhere' is not in this file"),
-        ("image: x, depends_on: [web]", "waits for itself"),
+        ("image: x, depends_on: [web]", "circular dependency: web -> web"),
         ("image: x, restart: maybe", "expected no, always"),
-        ('image: x, command: "a \'b"', "no closing quotation"),
-        ("image: x, healthcheck: {test: [echo]}", "begins with neither CMD nor CMD-SHELL"),
+        ('image: x, command: "a \'b"', "no closing quote"),
+        ("image: x, healthcheck: {test: [echo]}", "does not start with CMD or CMD-SHELL"),
         ("image: x, stop_grace_period: 5", "expected a duration"),
         ("image: [x]", "found a list, expected text"),
         ("command: x", "services.web.image: is missing"),
@@ -164,21 +164,21 @@ def test_a_whole_service_is_read(load: Load) -> None:
         ("image: x, env_file: nowhere.env", "nowhere.env: No such file"),
     ],
 )
-def test_a_wrong_field_is_named_with_its_place(load: Load, field: str, fault: str) -> None:
+def test_an_invalid_field_is_reported_with_its_position(load: Load, field: str, fault: str) -> None:
     with pytest.raises(InvalidManifest) as caught:
         load("services: {web: {         " + field + "}}")
     assert fault in caught.value.message
     assert "stack.yaml:1:" in caught.value.message
 
 
-def test_all_faults_are_told_at_once_in_the_order_of_the_file(load: Load) -> None:
+def test_all_errors_are_reported_in_source_order(load: Load) -> None:
     with pytest.raises(InvalidManifest) as caught:
         load("services:\n  a: {image: x, foo: 1}\n  b: {restart: 7}\nwhat: 1\n")
     places = [line.split(" ")[0].rsplit("yaml", 1)[1] for line in str(caught.value).splitlines()]
     assert places == [":2:17", ":3:6", ":3:16", ":4:1"]
 
 
-def test_what_the_swarm_would_refuse_is_told_whole(load: Load) -> None:
+def test_spec_validation_errors_are_reported_in_full(load: Load) -> None:
     services = "\n".join(f"  s{n}: {{image: x, working_dir: here}}" for n in range(30))
     with pytest.raises(InvalidManifest) as caught:
         load(f"services:\n{services}\n")
@@ -193,7 +193,7 @@ def test_harmless_keys_are_warned_about(load: Load) -> None:
     ]
 
 
-def test_an_extension_that_is_almost_ours_is_warned_about(load: Load) -> None:
+def test_a_misspelled_extension_key_causes_a_warning(load: Load) -> None:
     (warning,) = load("services: {web: {image: x, x-swarmy: {priority: 1}}}").warnings
     assert "did you mean 'x-swarmpy'?" in warning
 
@@ -204,25 +204,25 @@ def test_22_22_is_a_port_and_not_a_sexagesimal_number(load: Load) -> None:
 
 
 @pytest.mark.parametrize("port", ["'0:80'", "{target: 80, published: 0}"])
-def test_a_port_published_at_0_is_one_that_is_free(load: Load, port: str) -> None:
+def test_published_port_0_is_assigned_automatically(load: Load, port: str) -> None:
     (found,) = only(load(f"services: {{web: {{image: x, ports: [{port}]}}}}")).endpoint.ports
     assert (found.published, found.target) == (0, 80)
 
 
-def test_what_engines_put_up_with_is_taken(load: Load) -> None:
+def test_values_that_the_engine_tolerates_are_accepted(load: Load) -> None:
     web = only(load("services: {web: {image: x, restart: '', hostname: my_host}}"))
     assert web.task.restart.condition == RESTART_CONDITION_ANY
     assert web.task.containers[0].hostname == "my_host"
 
 
-def test_a_port_of_the_node_alone_is_not_published(load: Load) -> None:
+def test_a_loopback_port_is_not_published(load: Load) -> None:
     loaded = load("services: {web: {image: x, ports: ['127.0.0.1:1-2:1-2', '0.0.0.0:3:3']}}")
     ports = [(port.published, port.target) for port in only(loaded).endpoint.ports]
     assert ports == [(0, 1), (0, 2), (3, 3)]
     assert "is not published: 127.0.0.1" in loaded.warnings[0]
 
 
-def test_a_port_of_one_address_and_one_whose_tasks_are_told_who_asks(load: Load) -> None:
+def test_host_address_and_proxy_protocol_of_a_port(load: Load) -> None:
     long = "{target: 4, published: '4', host_ip: 10.0.0.5, x-swarmpy: {proxy_protocol: true}}"
     loaded = load(f"services: {{web: {{image: x, ports: ['[fd00::5]:3:3', {long}]}}}}")
     first, second = only(loaded).endpoint.ports
@@ -230,7 +230,7 @@ def test_a_port_of_one_address_and_one_whose_tasks_are_told_who_asks(load: Load)
     assert (second.address, second.published, second.proxy_protocol) == ("10.0.0.5", 4, True)
 
 
-def test_later_files_are_laid_over_earlier_ones(tmp_path: Path) -> None:
+def test_later_files_override_earlier_ones(tmp_path: Path) -> None:
     base, over = tmp_path / "base.yaml", tmp_path / "over.yaml"
     base.write_text("name: shop\nservices: {web: {image: x:1, command: [a], environment: {A: 1}}}")
     over.write_text("services: {web: {image: x:2, command: [b], environment: {B: 2}}}")
@@ -241,7 +241,7 @@ def test_later_files_are_laid_over_earlier_ones(tmp_path: Path) -> None:
     assert dict(container.environment) == {"A": "1", "B": "2"}
 
 
-def test_dotenv_beside_the_file_fills_in_and_the_environment_wins(tmp_path: Path) -> None:
+def test_the_environment_overrides_dotenv(tmp_path: Path) -> None:
     path = tmp_path / "stack.yaml"
     path.write_text("services: {web: {image: 'x:${TAG}', hostname: '${HOST}'}}")
     (tmp_path / ".env").write_text("TAG=1\nHOST=dot\n")
@@ -332,12 +332,12 @@ def test_a_service_with_a_schedule_is_a_cron_job(load: Load) -> None:
         'deploy: {schedule: "@daily"}',
     ],
 )
-def test_a_schedule_may_be_written_shortly(load: Load, written: str) -> None:
+def test_short_syntax_of_a_schedule(load: Load, written: str) -> None:
     (cron_job,) = load(f"services: {{backup: {{image: backup:2, {written}}}}}").spec.cron_jobs
     assert (cron_job.schedule, cron_job.job.replicated_job.completions) == ("@daily", 1)
 
 
-def test_a_file_may_hold_nothing_but_cron_jobs(load: Load) -> None:
+def test_a_file_may_contain_only_cron_jobs(load: Load) -> None:
     stack = load(CRON.replace("  web: {image: hello:1}\n", "")).spec
     assert not stack.services
     assert len(stack.cron_jobs) == 1
@@ -351,16 +351,16 @@ def test_a_file_may_hold_nothing_but_cron_jobs(load: Load) -> None:
         ('x-swarmpy: {cron: {schedule: "@daily", time_zone: X}}', "no time zone is called 'X'"),
         (
             'x-swarmpy: {cron: {schedule: "@daily"}}\n    ports: ["80"]',
-            "ports: is given for a cron job",
+            "ports: cannot be set on a cron job",
         ),
-        ("x-swarmpy: {job: {backoff_limit: 3}}", "is given, and the service is no job"),
+        ("x-swarmpy: {job: {backoff_limit: 3}}", "applies only to jobs"),
         ("x-swarmpy: {corn: {}}", "corn"),
         ("deploy: {x-swarmpy: {}}", "x-swarmpy"),
         ("deploy: {x-mine: {}}\n    x-swarmpy: {cron: [5]}", "cron: found"),
         ('x-swarmpy: {cron: {schedule: "@daily", every: 5m}}', "every"),
     ],
 )
-def test_what_an_extension_says_wrongly_is_named_with_its_place(
+def test_an_invalid_extension_is_reported_with_its_position(
     load: Load, text: str, fault: str
 ) -> None:
     with pytest.raises(InvalidManifest) as caught:
@@ -369,8 +369,8 @@ def test_what_an_extension_says_wrongly_is_named_with_its_place(
     assert "stack.yaml:" in caught.value.message
 
 
-def test_nothing_waits_for_a_cron_job(load: Load) -> None:
-    with pytest.raises(InvalidManifest, match="'backup' is a cron job, which nothing can wait for"):
+def test_a_cron_job_cannot_be_a_dependency(load: Load) -> None:
+    with pytest.raises(InvalidManifest, match="'backup' is a cron job and cannot be a dependency"):
         load(CRON.replace("{image: hello:1}", "{image: hello:1, depends_on: [backup]}"))
 
 
@@ -384,7 +384,7 @@ def test_a_parallelism_of_0_is_all_at_once(load: Load, order: str, budget: str) 
     assert getattr(update, budget).ratio == 1.0
 
 
-def test_budgets_take_the_place_of_the_batches_that_docker_swarm_reads(load: Load) -> None:
+def test_update_budgets_replace_batch_settings(load: Load) -> None:
     batches = "deploy: {update_config: {parallelism: 2, delay: 5s}}"
     budgets = "x-swarmpy: {update: {max_surge: 1}}"
     update = only(load(f"services: {{web: {{image: hello:1, {batches}, {budgets}}}}}")).update
@@ -406,7 +406,7 @@ def test_an_update_may_have_budgets(load: Load) -> None:
         load("services:\n  web:\n    image: hello:1\n    x-swarmpy: {update: {max_surge: 125%}}\n")
 
 
-def test_a_service_may_scale_itself(load: Load) -> None:
+def test_autoscale_settings(load: Load) -> None:
     text = (
         "services:\n  web:\n    image: hello:1\n    x-swarmpy:\n"
         "      autoscale: {min: 2, max: 10, cpu: 70%, memory: 0.8, scale_down_window: 0,"
@@ -422,7 +422,7 @@ def test_a_service_may_scale_itself(load: Load) -> None:
         load(text.replace("70%", "much"))
 
 
-def test_what_is_waited_for_is_read_with_its_condition(load: Load) -> None:
+def test_depends_on_conditions(load: Load) -> None:
     loaded = load(
         "services:\n  web:\n    image: hello:1\n    depends_on:\n"
         "      migrate: {condition: service_completed_successfully, restart: true}\n"
@@ -448,17 +448,15 @@ def test_what_is_waited_for_is_read_with_its_condition(load: Load) -> None:
         ("image: x, deploy: {endpoint_mode: dnsrr}", ENDPOINT_MODE_DNS),
     ],
 )
-def test_the_name_of_a_service_means_one_address_or_each_tasks(
-    load: Load, text: str, mode: EndpointMode.ValueType
-) -> None:
+def test_endpoint_mode(load: Load, text: str, mode: EndpointMode.ValueType) -> None:
     assert only(load(f"services: {{web: {{{text}}}}}")).endpoint.mode == mode
 
 
-def test_each_port_of_a_range_leads_to_the_one_behind_it(load: Load) -> None:
+def test_a_published_range_forwards_to_a_single_target(load: Load) -> None:
     ports = only(load("services: {web: {image: x, ports: ['7-9:70']}}")).endpoint.ports
     assert [(port.published, port.target) for port in ports] == [(7, 70), (8, 70), (9, 70)]
 
 
-def test_a_health_check_that_is_not_disabled_is_the_images_own(load: Load) -> None:
+def test_disable_false_keeps_the_health_check_of_the_image(load: Load) -> None:
     web = only(load("services: {web: {image: x, healthcheck: {disable: false}}}"))
     assert not web.task.containers[0].HasField("health_check")

@@ -1,4 +1,4 @@
-"""`build` becomes a call of `docker build`; containers run what comes out."""
+"""`build` is converted to a `docker build` call, and containers use the resulting image."""
 
 from __future__ import annotations
 
@@ -51,14 +51,14 @@ def test_every_key_is_an_option(tmp_path: Path) -> None:
     assert (web.is_named, worker.is_named) == (False, True)
 
 
-def test_a_dockerfile_may_stand_in_the_manifest(tmp_path: Path) -> None:
+def test_inline_dockerfile(tmp_path: Path) -> None:
     text = "services: {web: {build: {context: web, dockerfile_inline: FROM scratch}}}"
     (build,) = load(tmp_path, text).builds
     assert build.dockerfile == "FROM scratch"
     assert build_argv(build, Path("x"))[-3:-1] == ["--file", "-"]
 
 
-def test_steps_of_a_build_may_read_secrets(tmp_path: Path) -> None:
+def test_build_secrets(tmp_path: Path) -> None:
     text = """
 services:
   web: {build: {context: web, secrets: [token, {source: token, target: other, mode: 0400}]}}
@@ -70,13 +70,13 @@ secrets: {token: {environment: TOKEN}}
 
 
 @pytest.mark.parametrize("declared", ["{}", "{token: {external: true}}"])
-def test_a_secret_that_is_not_here_is_none_of_a_build(tmp_path: Path, declared: str) -> None:
+def test_a_build_secret_without_content_is_rejected(tmp_path: Path, declared: str) -> None:
     text = f"services: {{web: {{build: {{secrets: [token]}}}}}}\nsecrets: {declared}"
-    with pytest.raises(InvalidManifest, match="nothing here says what 'token' holds"):
+    with pytest.raises(InvalidManifest, match="secret 'token' has no content in this file"):
         load(tmp_path, text)
 
 
-def test_containers_run_what_was_built(tmp_path: Path) -> None:
+def test_containers_use_the_built_image(tmp_path: Path) -> None:
     spec = load(tmp_path).spec
     use(spec, "shop-web", "shop-web:1234")
     images = [one.task.containers[0].image for one in spec.services]

@@ -1,4 +1,4 @@
-"""Whom a service of a Compose file waits for, and what becomes of those whose end is waited for."""
+"""`depends_on`, and the restart policy of services whose completion is awaited."""
 
 from __future__ import annotations
 
@@ -34,18 +34,20 @@ def services(directory: Path, text: str, *profiles: str) -> dict[str, ServiceSpe
     return {spec.name: spec for spec in loaded.spec.services}
 
 
-def test_who_may_be_missing_is_waited_for_only_when_it_is_asked_for(tmp_path: Path) -> None:
+def test_an_optional_dependency_applies_only_if_it_is_deployed(tmp_path: Path) -> None:
     assert not services(tmp_path, OPTIONAL)["shop_web"].depends_on
     (wait,) = services(tmp_path, OPTIONAL, "data")["shop_web"].depends_on
     assert wait.service == "shop_db"
 
 
-def test_who_is_in_another_stack_is_waited_for_by_its_name_in_the_swarm(tmp_path: Path) -> None:
+def test_a_dependency_in_another_stack_uses_its_full_name(tmp_path: Path) -> None:
     text = "services: {{web: {{image: 'hello:1', {}: {{data_db: {}}}}}}}"
     outside = text.format("x-swarmpy: {depends_on", "{condition: service_healthy}}")
     (wait,) = services(tmp_path, outside)["shop_web"].depends_on
     assert (wait.service, wait.condition) == ("data_db", DEPENDENCY_CONDITION_HEALTHY)
-    with pytest.raises(InvalidManifest, match="'data_db' is not in this file, name another stack"):
+    with pytest.raises(
+        InvalidManifest, match="'data_db' is not in this file, for a service of another stack"
+    ):
         services(tmp_path, text.format("depends_on", "{}"))
 
 
@@ -59,7 +61,7 @@ def test_who_is_in_another_stack_is_waited_for_by_its_name_in_the_swarm(tmp_path
         (", deploy: {restart_policy: {condition: any}}", RESTART_CONDITION_ANY),
     ],
 )
-def test_whose_end_is_waited_for_is_not_begun_again_unless_its_file_says_so(
+def test_a_service_awaited_to_complete_restarts_only_on_failure_by_default(
     tmp_path: Path, said: str, condition: RestartCondition.ValueType
 ) -> None:
     text = f"""

@@ -60,12 +60,12 @@ def test_devices_logging_and_the_pull_policy(tmp_path: Path) -> None:
     [
         ("gpus: some", "expected all, or a list"),
         ("deploy: {resources: {reservations: {devices: [{count: 1}]}}}", "capabilities"),
-        ("deploy: {resources: {limits: {devices: []}}}", "say it under reservations"),
+        ("deploy: {resources: {limits: {devices: []}}}", "move it to reservations"),
         ("pull_policy: hourly", "always"),
         ("logging: {level: x}", "level"),
     ],
 )
-def test_what_cannot_be_meant(tmp_path: Path, keys: str, said: str) -> None:
+def test_invalid_device_settings_are_rejected(tmp_path: Path, keys: str, said: str) -> None:
     with pytest.raises(InvalidManifest) as caught:
         read(tmp_path, keys)
     assert said in caught.value.message

@@ -1,4 +1,4 @@
-"""What is exported means the same when it is read again."""
+"""An exported stack loads to the same spec."""
 
 from __future__ import annotations
 
@@ -15,6 +15,9 @@ from tests.manifest import test_compose, test_compose_host, test_compose_placeme
 EXAMPLES = sorted((Path(__file__).parents[2] / "compose-examples").glob("*.yaml"))
 SERVICE = "services:\n  web: {image: 'hello:1', %s}\n  db: {image: 'db:1'}\n"
 FIELDS = [
+    "entrypoint: [], command: '', stop_grace_period: 0s, healthcheck: {interval: 5us}",
+    "environment: {A: '1e3', B: '08', C: '0o7', D: '2024-1-2', E: 'True', F: '1_0.50'}",
+    "volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 01777}}]",
     "privileged: true, sysctls: [net.core.somaxconn=1], ulimits: {nofile: 5}, shm_size: 1g",
     "dns: 10.0.0.1, extra_hosts: ['a:10.0.0.1'], mem_swappiness: 0, cpus: 0.3, mem_limit: 7000k",
     "healthcheck: {disable: on}, tmpfs: '/run:size=1m,mode=700', devices: [/dev/a]",
@@ -55,7 +58,7 @@ def read(tmp_path: Path, text: str) -> StackSpec:
     ],
     ids=["whole", "cron", "placement", "jobs", *FIELDS, *(path.stem for path in EXAMPLES)],
 )
-def test_an_export_is_read_as_it_was_written(tmp_path: Path, text: str) -> None:
+def test_an_export_loads_to_the_same_spec(tmp_path: Path, text: str) -> None:
     before = read(tmp_path, text)
     exported, missing = written_stack(before)
     for secret in before.secrets:

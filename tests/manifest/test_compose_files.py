@@ -1,4 +1,4 @@
-"""Configs and secrets of a Compose file: keys, what a change does, environment, templates."""
+"""Configs and secrets of a Compose file: keys, update policy, environment, templates."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def load(directory: Path, more: str = "") -> LoadedStack:
     return load_stack([path], name="shop", environment={"C": "three"})
 
 
-def test_keys_are_texts_files_or_variables(tmp_path: Path) -> None:
+def test_keys_come_from_strings_files_or_variables(tmp_path: Path) -> None:
     app, motd = load(tmp_path).spec.configs
     assert dict(app.entries) == {"a.conf": b"one", "b.conf": b"two", "c": b"three"}
     assert (app.data, app.template) == (b"", False)
@@ -49,7 +49,7 @@ def test_keys_are_texts_files_or_variables(tmp_path: Path) -> None:
     assert dict(load(tmp_path).spec.secrets[0].entries) == {"user": b"me", "password": b"three"}
 
 
-def test_a_reference_names_a_key_a_version_and_what_a_change_does(tmp_path: Path) -> None:
+def test_a_reference_has_a_key_a_version_and_an_update_policy(tmp_path: Path) -> None:
     live, one, motd = load(tmp_path).spec.services[0].task.containers[0].configs
     assert (live.on_change, live.key) == (FILE_CHANGE_LIVE, "")
     assert (one.on_change, one.key, one.version) == (FILE_CHANGE_ROLL, "a.conf", 2)
@@ -64,10 +64,10 @@ def test_environment_is_taken_from_configs_and_secrets(tmp_path: Path) -> None:
     assert all_of_it.optional
 
 
-def test_a_file_with_a_secret_in_it_is_not_kept(tmp_path: Path) -> None:
+def test_the_source_is_not_stored_if_it_has_an_inline_secret(tmp_path: Path) -> None:
     loaded = load(tmp_path)
     assert loaded.spec.source == ""
-    assert any("secrets.db: is written in the file" in one for one in loaded.warnings)
+    assert any("secrets.db: has inline content" in one for one in loaded.warnings)
     text = FILE.replace("user: me, password: {{environment: C}}", "user: {{environment: C}}")
     (tmp_path / "stack.yaml").write_text(text.format(more=""))
     kept = load_stack([tmp_path / "stack.yaml"], name="shop", environment={"C": "three"})
@@ -78,12 +78,14 @@ def test_a_file_with_a_secret_in_it_is_not_kept(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("more", "said"),
     [
-        ("x-swarmpy: {environment_from: [{variable: X}]}", "or secret is missing"),
+        ("x-swarmpy: {environment_from: [{variable: X}]}", "exactly one of config and secret"),
         ("x-swarmpy: {environment_from: [{config: nope, variable: X}]}", "'nope' is not declared"),
         ("x-swarmpy: {environment_from: [{config: app, keys: x}]}", "keys"),
     ],
 )
-def test_what_cannot_be_meant_is_told_with_its_place(tmp_path: Path, more: str, said: str) -> None:
+def test_invalid_settings_are_reported_with_their_position(
+    tmp_path: Path, more: str, said: str
+) -> None:
     with pytest.raises(InvalidManifest, match=r"stack.yaml:\d+:\d+") as caught:
         load(tmp_path, more)
     assert said in caught.value.message

@@ -1,4 +1,4 @@
-"""What a service shares with its node reaches the engine as Docker's own tools say it."""
+"""Host-level keys reach the engine in the form that Docker's own tools send."""
 
 from __future__ import annotations
 
@@ -85,18 +85,18 @@ def test_host_options(tmp_path: Path, fields: str, expected: dict[str, Any]) -> 
     assert {key: settings.get(key) for key in expected} == expected
 
 
-def test_a_plain_service_asks_the_engine_for_nothing_more(tmp_path: Path) -> None:
+def test_a_plain_service_sets_no_host_options(tmp_path: Path) -> None:
     assert not web(tmp_path, "").task.containers[0].HasField("host")
 
 
-def test_a_profile_of_seccomp_is_read_from_its_file(tmp_path: Path) -> None:
+def test_a_seccomp_profile_is_read_from_its_file(tmp_path: Path) -> None:
     (tmp_path / "profile.json").write_text("{}")
     spec = web(tmp_path, "security_opt: ['seccomp:profile.json']")
     assert list(spec.task.containers[0].host.security_options) == ["seccomp={}"]
 
 
-def test_who_is_privileged_is_warned_about(tmp_path: Path) -> None:
-    assert "whatever root may" in load(tmp_path, "privileged: true").warnings[0]
+def test_a_privileged_service_causes_a_warning(tmp_path: Path) -> None:
+    assert "has root access to its node" in load(tmp_path, "privileged: true").warnings[0]
 
 
 def test_a_service_on_the_host_network_needs_no_declaration(tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_a_service_on_the_host_network_needs_no_declaration(tmp_path: Path) -> N
     assert load(tmp_path, "networks: [outside]", external).spec.networks[0].driver == "host"
 
 
-def test_a_service_in_another_one_s_network_is_in_its_pod(tmp_path: Path) -> None:
+def test_network_mode_service_joins_the_pod(tmp_path: Path) -> None:
     rest = (
         "  app: {image: 'app:1', network_mode: 'service:web', ports: ['81:81'], mem_limit: 64m}\n"
         "  job: {image: 'job:1', depends_on: [app]}\n"
@@ -122,7 +122,7 @@ def test_a_service_in_another_one_s_network_is_in_its_pod(tmp_path: Path) -> Non
     assert "runs inside the tasks of web" in loaded.warnings[0]
 
 
-def test_requests_for_a_service_in_another_one_s_network_lead_to_its_pod(tmp_path: Path) -> None:
+def test_routes_to_a_joined_service_target_its_pod(tmp_path: Path) -> None:
     app = "  app: {image: 'app:1', network_mode: 'service:web', x-swarmpy: {ingress: {port: 81}}}\n"
     stack = load(tmp_path, "ports: ['80:80']", app).spec
     (route,) = stack.routes
@@ -130,20 +130,20 @@ def test_requests_for_a_service_in_another_one_s_network_lead_to_its_pod(tmp_pat
     assert [one.target for one in stack.services[0].endpoint.ports] == [80, 81]
 
 
-def test_links_are_names_on_shared_networks_and_are_waited_for(tmp_path: Path) -> None:
+def test_links_add_aliases_and_dependencies(tmp_path: Path) -> None:
     stack = load(tmp_path, "links: [db, 'db:database']", "  db: {image: 'db:1'}\n").spec
     assert [one.service for one in stack.services[0].depends_on] == ["shop_db"]
     assert list(stack.services[1].task.networks[0].aliases) == ["database"]
 
 
-def test_volumes_from_others_come_along(tmp_path: Path) -> None:
+def test_volumes_from_copies_mounts(tmp_path: Path) -> None:
     db = "  db: {image: 'db:1', volumes: ['/srv:/data', '/x:/own'], tmpfs: '/run:size=1m,mode=755'}"
     spec = web(tmp_path, "volumes_from: ['db:ro'], volumes: ['/mine:/own']", db)
     mounts = {one.target: (one.source, one.read_only) for one in spec.task.containers[0].mounts}
     assert mounts == {"/own": ("/mine", False), "/data": ("/srv", True), "/run": ("", True)}
 
 
-def test_hooks_run_in_the_container_and_before_it(tmp_path: Path) -> None:
+def test_lifecycle_hooks_and_pre_start_containers(tmp_path: Path) -> None:
     spec = web(
         tmp_path,
         "environment: {A: 1}, post_start: [{command: warm up}], "
@@ -158,7 +158,7 @@ def test_hooks_run_in_the_container_and_before_it(tmp_path: Path) -> None:
     assert dict(before.environment) == {"A": "1", "B": "2"}
 
 
-def test_an_image_s_own_health_check_may_come_at_other_times(tmp_path: Path) -> None:
+def test_health_check_timing_can_be_set_without_a_test(tmp_path: Path) -> None:
     check = engine_body(web(tmp_path, "healthcheck: {interval: 2s}"))["Healthcheck"]
     assert (check["Test"], check["Interval"]) == ([], 2_000_000_000)
 
@@ -172,7 +172,7 @@ def test_an_image_s_own_health_check_may_come_at_other_times(tmp_path: Path) -> 
         ("wasi/wasm", []),
     ],
 )
-def test_a_platform_keeps_tasks_to_its_nodes(
+def test_platform_restricts_placement(
     tmp_path: Path, platform: str, expected: list[tuple[str, str]]
 ) -> None:
     placement = web(tmp_path, f"platform: {platform}").task.placement
@@ -189,7 +189,7 @@ jobs:
 """
 
 
-def test_jobs_run_at_their_times_or_when_asked_to(tmp_path: Path) -> None:
+def test_jobs_run_on_a_schedule_or_on_demand(tmp_path: Path) -> None:
     jobs = load(tmp_path, "", JOBS).spec.cron_jobs
     assert [(one.name, one.schedule, one.suspend) for one in jobs] == [
         ("shop_backup", "0 3 * * *", False),

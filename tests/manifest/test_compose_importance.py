@@ -24,17 +24,17 @@ def web(tmp_path: Path, extension: str) -> ServiceSpec:
     ],
     ids=["max_unavailable", "min_available"],
 )
-def test_a_disruption_budget_is_a_number_or_a_share(
+def test_a_disruption_budget_is_a_number_or_a_percentage(
     tmp_path: Path, extension: str, budget: DisruptionBudget
 ) -> None:
     assert web(tmp_path, extension).disruption == budget
 
 
-def test_a_priority_may_be_below_that_of_others(tmp_path: Path) -> None:
+def test_a_priority_may_be_negative(tmp_path: Path) -> None:
     spec = web(tmp_path, "{priority: -5, never_preempts: true}")
     assert (spec.task.priority, spec.task.never_preempts) == (-5, True)
 
 
-def test_a_budget_says_one_thing(tmp_path: Path) -> None:
-    with pytest.raises(InvalidManifest, match="either it or min_available"):
+def test_a_disruption_budget_has_exactly_one_bound(tmp_path: Path) -> None:
+    with pytest.raises(InvalidManifest, match="exactly one of max_unavailable and min_available"):
         web(tmp_path, "{disruption: {max_unavailable: 1, min_available: 1}}")

@@ -1,4 +1,4 @@
-"""What a Compose file's networks become."""
+"""Networks of a Compose file."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarmpy.manifest.load import load_stack
 from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec
 
 
-def test_a_service_may_ask_for_an_address(tmp_path: Path) -> None:
+def test_a_service_may_have_a_static_address(tmp_path: Path) -> None:
     path = tmp_path / "stack.yaml"
     path.write_text(
         "services: {db: {image: db, networks: {back: {ipv4_address: 10.20.0.5}}}}\n"
@@ -52,18 +52,18 @@ def test_networks(tmp_path: Path, network: str, spec: NetworkSpec) -> None:
     ("network", "fault"),
     [
         ("{driver: macvlan}", "expected one of bridge, overlay, host"),
-        ("{driver: overlay, x-swarmpy: {scope: node}}", "scope: is node, and the driver is overl"),
+        ("{driver: overlay, x-swarmpy: {scope: node}}", "scope: node conflicts with driver overl"),
         ("{driver_opts: {encrypted: maybe}}", "driver_opts.encrypted: found 'maybe'"),
     ],
     ids=["driver", "scope", "encrypted"],
 )
-def test_faults(tmp_path: Path, network: str, fault: str) -> None:
+def test_invalid_networks_are_rejected(tmp_path: Path, network: str, fault: str) -> None:
     with pytest.raises(InvalidManifest, match=fault):
         read(tmp_path, network)
 
 
 @pytest.mark.parametrize("default", ["{external: true, name: pods}", "{external: {name: pods}}"])
-def test_a_default_network_may_be_there_already(tmp_path: Path, default: str) -> None:
+def test_the_default_network_may_be_external(tmp_path: Path, default: str) -> None:
     path = tmp_path / "stack.yaml"
     path.write_text(f"services: {{web: {{image: web}}}}\nnetworks: {{default: {default}}}")
     stack = load_stack([path], name="shop", environment={}).spec
@@ -71,7 +71,7 @@ def test_a_default_network_may_be_there_already(tmp_path: Path, default: str) ->
     assert not stack.networks
 
 
-def test_the_address_that_the_network_has_itself_is_not_a_services(tmp_path: Path) -> None:
+def test_the_gateway_address_is_not_given_to_a_service(tmp_path: Path) -> None:
     path = tmp_path / "stack.yaml"
     path.write_text("""
 services:

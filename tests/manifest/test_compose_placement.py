@@ -47,7 +47,7 @@ services:
 """
 
 
-def test_what_compose_has_no_words_for_is_said_under_x_swarmpy(tmp_path: Path) -> None:
+def test_placement_extension(tmp_path: Path) -> None:
     web, _ = loaded(tmp_path, WHOLE).services
     assert web.task.placement == Placement(
         strategy=PLACEMENT_STRATEGY_BINPACK,
@@ -86,13 +86,15 @@ def test_what_compose_has_no_words_for_is_said_under_x_swarmpy(tmp_path: Path) -
         ("{prefer: [{constraint: x, weight: much}]}", "prefer[0].weight: found 'much'"),
         (
             "{affinity: [{service: db}]}",
-            "affinity[0].service: 'db' is not in this file, write its name in the swarm",
+            "affinity[0].service: 'db' is not in this file, for a service of another stack",
         ),
         ("{topology_spread: [{key: x, max_skew: 0}]}", "max_skew: 0 is too small"),
         ("{tolerate: []}", "unknown key 'tolerate', did you mean 'tolerations'?"),
     ],
 )
-def test_a_wrong_field_is_named_with_its_place(tmp_path: Path, text: str, fault: str) -> None:
+def test_an_invalid_field_is_reported_with_its_position(
+    tmp_path: Path, text: str, fault: str
+) -> None:
     with pytest.raises(InvalidManifest) as caught:
         loaded(tmp_path, f"services: {{web: {{image: x, x-swarmpy: {{placement: {text}}}}}}}")
     assert fault in caught.value.message
@@ -113,11 +115,11 @@ def test_generic_resources_are_reserved(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "fault"),
     [
-        (f"limits: {{{GENERIC}}}", "'generic_resources' is not supported, say it under"),
+        (f"limits: {{{GENERIC}}}", "'generic_resources' is not supported, move it to"),
         ("reservations: {generic_resources: [{}]}", "discrete_resource_spec: is missing"),
         (
             "reservations: {generic_resources: [{named_resource_spec: {kind: gpu, value: a}}]}",
-            "'named_resource_spec' is not supported, no node has named resources yet",
+            "'named_resource_spec' is not supported, use discrete_resource_spec",
         ),
         (
             f"reservations: {{{GENERIC.replace('2', 'two')}}}",
@@ -125,9 +127,7 @@ def test_generic_resources_are_reserved(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_generic_resources_that_cannot_be_reserved_are_named(
-    tmp_path: Path, text: str, fault: str
-) -> None:
+def test_invalid_generic_resources_are_rejected(tmp_path: Path, text: str, fault: str) -> None:
     with pytest.raises(InvalidManifest) as caught:
         loaded(tmp_path, f"services: {{web: {{image: x, deploy: {{resources: {{{text}}}}}}}}}")
     assert fault in caught.value.message

@@ -58,7 +58,7 @@ services:
 """
 
 
-def test_a_pod_is_said_under_x_swarmpy(tmp_path: Path) -> None:
+def test_pod_extension(tmp_path: Path) -> None:
     (service,) = loaded(tmp_path, WHOLE).services
     validate_service(service)
     task = service.task
@@ -103,7 +103,7 @@ def test_a_pod_is_said_under_x_swarmpy(tmp_path: Path) -> None:
         ("container_restart: never", CONTAINER_RESTART_NEVER),
     ],
 )
-def test_restarts_in_place_are_asked_for(
+def test_container_restart_policy(
     tmp_path: Path, text: str, policy: ContainerRestart.ValueType
 ) -> None:
     (service,) = loaded(tmp_path, under(text)).services
@@ -119,7 +119,9 @@ def test_restarts_in_place_are_asked_for(
         ("http: {port: 80}", HttpAction(port=80)),
     ],
 )
-def test_http_is_written_short_or_long(tmp_path: Path, text: str, action: HttpAction) -> None:
+def test_short_and_long_syntax_of_an_http_action(
+    tmp_path: Path, text: str, action: HttpAction
+) -> None:
     (service,) = loaded(tmp_path, under(f"probes: {{readiness: {{{text}}}}}")).services
     assert service.task.containers[0].readiness_probe.http_get == action
 
@@ -128,16 +130,16 @@ def test_http_is_written_short_or_long(tmp_path: Path, text: str, action: HttpAc
     ("text", "fault"),
     [
         ("container_restart: sometimes", "one of always, on-failure, never"),
-        ("probes: {readiness: {period: 1s}}", "says not what to do"),
+        ("probes: {readiness: {period: 1s}}", "has no action"),
         ("probes: {readiness: {tcp: 1, grpc: 2}}", "has tcp and grpc"),
         ("probes: {readiness: {http: web/healthz}}", ":PORT/PATH, or a mapping"),
         ("probes: {alive: {tcp: 1}}", "alive"),
         ("hooks: {pre_stop: {tcp: 1}}", "tcp"),
         ("containers: {proxy: {command: [x]}}", "add image: NAME:TAG"),
-        ('containers: {proxy: {image: "e:1", ports: ["80"]}}', "they are the whole pod's"),
+        ('containers: {proxy: {image: "e:1", ports: ["80"]}}', "ports belong to the whole pod"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place(tmp_path: Path, text: str, fault: str) -> None:
+def test_errors_are_reported_with_their_position(tmp_path: Path, text: str, fault: str) -> None:
     with pytest.raises(InvalidManifest) as refused:
         loaded(tmp_path, under(text))
     assert fault in refused.value.message

@@ -1,4 +1,4 @@
-"""Several files are one project: laid over each other, included, extended, in profiles."""
+"""Projects of several files: overrides, `include`, `extends` and profiles."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def container(stack: StackSpec) -> ContainerSpec:
     return web(stack).task.containers[0]
 
 
-def laid(tmp_path: Path, base: str, over: str) -> ServiceSpec:
+def merged(tmp_path: Path, base: str, over: str) -> ServiceSpec:
     files = {
         "base.yaml": f"services: {{web: {{image: hello:1, {base}}}, db: {{image: db:1}}}}\n"
         "networks: {back: {}}\n",
@@ -51,8 +51,10 @@ def laid(tmp_path: Path, base: str, over: str) -> ServiceSpec:
     ],
     ids=["replaced", "kept", "reset", "reset by a list"],
 )
-def test_a_command_is_one_thing(tmp_path: Path, base: str, over: str, expected: list[str]) -> None:
-    assert list(laid(tmp_path, base, over).task.containers[0].args) == expected
+def test_a_command_is_replaced_as_a_whole(
+    tmp_path: Path, base: str, over: str, expected: list[str]
+) -> None:
+    assert list(merged(tmp_path, base, over).task.containers[0].args) == expected
 
 
 @pytest.mark.parametrize(
@@ -69,11 +71,11 @@ def test_a_command_is_one_thing(tmp_path: Path, base: str, over: str, expected: 
 def test_variables_are_merged_by_name(
     tmp_path: Path, base: str, over: str, expected: dict[str, str]
 ) -> None:
-    assert dict(laid(tmp_path, base, over).task.containers[0].environment) == expected
+    assert dict(merged(tmp_path, base, over).task.containers[0].environment) == expected
 
 
-def test_volumes_are_merged_by_target_and_ports_by_what_they_say(tmp_path: Path) -> None:
-    spec = laid(
+def test_volumes_are_merged_by_target_and_ports_by_value(tmp_path: Path) -> None:
+    spec = merged(
         tmp_path,
         'volumes: ["/a:/data", "/b:/more"], ports: ["80:80", "53:53/udp"], dns: 10.0.0.1',
         "volumes: [{type: bind, source: /c, target: /data}], dns: [10.0.0.2], "
@@ -87,7 +89,7 @@ def test_volumes_are_merged_by_target_and_ports_by_what_they_say(tmp_path: Path)
 
 
 def test_lists_of_names_and_mappings_are_merged(tmp_path: Path) -> None:
-    spec = laid(
+    spec = merged(
         tmp_path,
         "networks: [default], depends_on: [db]",
         "networks: {back: {aliases: [api]}}, depends_on: {db: {condition: service_healthy}}",
@@ -98,7 +100,7 @@ def test_lists_of_names_and_mappings_are_merged(tmp_path: Path) -> None:
 
 def test_options_of_another_log_driver_are_not_merged(tmp_path: Path) -> None:
     base = "logging: {driver: syslog, options: {tag: x}}"
-    spec = laid(tmp_path, base, "logging: {driver: json-file, options: {max-size: 1m}}")
+    spec = merged(tmp_path, base, "logging: {driver: json-file, options: {max-size: 1m}}")
     assert dict(spec.task.containers[0].log_options) == {"max-size": "1m"}
 
 
@@ -138,24 +140,26 @@ def test_an_included_file_has_its_own_paths_and_variables(tmp_path: Path) -> Non
     assert [volume.name for volume in stack.volumes] == ["shop_unused"]
 
 
-def test_an_included_service_cannot_mean_two_things(tmp_path: Path) -> None:
+def test_a_file_overrides_what_it_includes_with_a_warning(tmp_path: Path) -> None:
     files = {
         "stack.yaml": "include: [other.yaml]\nservices: {web: {image: hello:1}}",
         "other.yaml": "services: {web: {image: hello:2}}",
     }
-    with pytest.raises(InvalidManifest, match=r"2:12 services.web: 'web' is another one in"):
-        load(tmp_path, files)
-    files["other.yaml"] = "services: {web: {image: hello:1}}"
     assert container(load(tmp_path, files)).image == "hello:1"
+    [warning] = load_stack([tmp_path / "stack.yaml"], name="shop", environment={}).warnings
+    assert "2:12 services.web: is merged with the included definition" in warning
+    files["other.yaml"] = "services: {web: {image: hello:1}}"
+    load(tmp_path, files)
+    assert not load_stack([tmp_path / "stack.yaml"], name="shop", environment={}).warnings
 
 
-def test_files_that_refer_to_each_other_without_end_are_refused(tmp_path: Path) -> None:
+def test_too_many_includes_are_rejected(tmp_path: Path) -> None:
     files = {
         f"{number}.yaml": f"include: [{number + 1}.yaml, ./{number + 1}.yaml]"
         for number in range(12)
     }
     files["12.yaml"] = "services: {web: {image: hello:1}}"
-    with pytest.raises(InvalidManifest, match="files refer to others more than 1000 times"):
+    with pytest.raises(InvalidManifest, match="more than 1000 files are included or extended"):
         load(tmp_path, files)
 
 
@@ -177,14 +181,14 @@ services:
     ],
     ids=["none", "one", "all", "environment"],
 )
-def test_services_of_other_profiles_are_left_out(
+def test_services_of_inactive_profiles_are_skipped(
     tmp_path: Path, options: dict[str, Any], names: list[str]
 ) -> None:
     stack = load(tmp_path, {"stack.yaml": PROFILES}, **options)
     assert [one.name.removeprefix("shop_") for one in stack.services] == names
 
 
-def test_who_waits_for_a_service_that_is_left_out_is_told_its_profile(tmp_path: Path) -> None:
+def test_a_dependency_on_an_inactive_service_names_its_profile(tmp_path: Path) -> None:
     text = PROFILES.replace("{image: hello:1}", "{image: hello:1, depends_on: [debug]}")
-    with pytest.raises(InvalidManifest, match="only of profile debug or all, add --profile debug"):
+    with pytest.raises(InvalidManifest, match="requires profile debug or all, add --profile debug"):
         load(tmp_path, {"stack.yaml": text})

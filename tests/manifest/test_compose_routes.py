@@ -102,9 +102,7 @@ def to(service: str, port: int = 80, weight: int = 0) -> RouteBackend:
     ],
     ids=["host", "host and path", "path", "all of a match", "tls", "secret", "filters", "policy"],
 )
-def test_a_service_says_which_requests_it_answers(
-    load: Load, asked: str, expected: RouteSpec
-) -> None:
+def test_ingress_extension_defines_routes(load: Load, asked: str, expected: RouteSpec) -> None:
     cert = "secrets: {cert: {x-swarmpy: {keys: {tls.crt: {content: a}, tls.key: {content: b}}}}}"
     (route,) = load(services(web=ingress(asked)) + cert).spec.routes
     expected.name = "shop_web"
@@ -112,7 +110,7 @@ def test_a_service_says_which_requests_it_answers(
     assert route == expected
 
 
-def test_tasks_answer_where_a_route_leads_and_publish_nothing_for_it(load: Load) -> None:
+def test_a_route_opens_its_target_port_without_publishing_it(load: Load) -> None:
     spec = load(
         services(
             plain=ingress("a.example"),
@@ -129,7 +127,7 @@ def test_tasks_answer_where_a_route_leads_and_publish_nothing_for_it(load: Load)
     assert [route.backends[0].port for route in spec.routes] == [80, 3000, 9000]
 
 
-def test_several_routes_of_a_service_have_names_of_their_own(load: Load) -> None:
+def test_routes_of_one_service_get_unique_names(load: Load) -> None:
     spec = load(services(web=ingress("[{host: a.example}, {host: b.example}]"))).spec
     assert [route.name for route in spec.routes] == ["shop_web", "shop_web-2"]
 
@@ -144,7 +142,7 @@ def test_two_services_share_requests_by_weight(load: Load) -> None:
     assert list(route.backends) == [to("web", weight=90), to("next", weight=10)]
 
 
-def test_a_mirror_joins_the_route_that_it_copies_wherever_it_stands(load: Load) -> None:
+def test_a_mirror_joins_its_route_regardless_of_order(load: Load) -> None:
     file = services(next=ingress("{host: a.example, mirror: 5}"), web=ingress("a.example"))
     (route,) = load(file).spec.routes
     mirror = RouteBackend(service="shop_next", port=80, mirror_percent=5)
@@ -156,19 +154,19 @@ def test_a_mirror_joins_the_route_that_it_copies_wherever_it_stands(load: Load) 
     [
         (
             services(web=ingress("a.example"), next=ingress("{host: a.example, weight: 10}")),
-            "services.next: asks for the same requests as shop_web, expected another host",
+            "services.next: matches the same requests as shop_web, expected another host",
         ),
-        (services(web=ingress("{mirror: 5}")), "mirrors requests that no service of this file"),
+        (services(web=ingress("{mirror: 5}")), "mirrors requests that no service in this file"),
         (services(web=ingress("{hots: a}")), "unknown key 'hots', did you mean 'host'?"),
         (services(web=ingress("{tls: {secret: x}}")), "secret 'x' is not in this file, declare it"),
         (services(web=ingress("{tls: letsencrypt}")), "found 'letsencrypt', expected acme, clus"),
         (
             services(web="ports: [{target: 80, mode: host}], " + ingress("a.example")),
-            "publishes port 80 in mode host, and a route leads there",
+            "publishes port 80 in mode host, but a route targets it",
         ),
         (
             services(job="x-swarmpy: {cron: {schedule: '@daily'}, ingress: a.example}"),
-            "services.job.x-swarmpy.ingress: is given for a cron job",
+            "services.job.x-swarmpy.ingress: cannot be set on a cron job",
         ),
     ],
     ids=[
@@ -181,7 +179,7 @@ def test_a_mirror_joins_the_route_that_it_copies_wherever_it_stands(load: Load) 
         "cron job",
     ],
 )
-def test_what_makes_no_route_is_refused_where_it_stands(load: Load, file: str, fault: str) -> None:
+def test_an_invalid_route_is_reported_with_its_position(load: Load, file: str, fault: str) -> None:
     with pytest.raises(InvalidManifest) as caught:
         load(file)
     assert fault in caught.value.message

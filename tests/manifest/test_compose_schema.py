@@ -54,7 +54,7 @@ def keys_of(*parts: str) -> dict[str, dict[str, Any]]:
     }
 
 
-def faults(tmp_path: Path, manifest: dict[str, Any]) -> str:
+def error_lines(tmp_path: Path, manifest: dict[str, Any]) -> str:
     path = tmp_path / "stack.yaml"
     path.write_text(json.dumps(manifest))
     try:
@@ -68,22 +68,22 @@ def faults(tmp_path: Path, manifest: dict[str, Any]) -> str:
 def test_each_key_of_a_service_is_known(tmp_path: Path, key: str) -> None:
     value = sample(keys_of("service", "container_spec", "workload_spec")[key])
     service = {"image": "hello:1", key: value}
-    assert "unknown key" not in faults(tmp_path, {"services": {"web": service}})
+    assert "unknown key" not in error_lines(tmp_path, {"services": {"web": service}})
 
 
 @pytest.mark.parametrize("key", ["networks", "volumes", "configs", "secrets", "jobs"])
 def test_each_key_of_other_objects_is_known(tmp_path: Path, key: str) -> None:
     found = {"a": sample(schema()["$defs"][key.removesuffix("s")])}
     manifest = {"services": {"web": {"image": "hello:1"}}, key: found}
-    assert "unknown key" not in faults(tmp_path, manifest)
+    assert "unknown key" not in error_lines(tmp_path, manifest)
 
 
 def test_each_section_is_known(tmp_path: Path) -> None:
     for key in schema()["properties"]:
-        assert "unknown key" not in faults(tmp_path, {key: None, "services": {}})
+        assert "unknown key" not in error_lines(tmp_path, {key: None, "services": {}})
 
 
-def test_the_examples_are_compose_files_to_others() -> None:
+def test_the_examples_conform_to_the_schema() -> None:
     examples = [one for one in sorted(EXAMPLES.glob("*.yaml")) if OUR_OWN not in one.read_text()]
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
     done = subprocess.run([*command, *examples], capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""A Compose file's services with lasting names, and the volumes it declares."""
+"""Stateful and bare services, and top-level volumes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.manifest.test_compose import Load, load
 __all__ = ["load"]
 
 
-def test_a_stateful_service_has_the_size_of_deploy_and_the_hostnames_of_its_own_name(
+def test_replicas_and_hostname_of_a_stateful_service(
     load: Load,
 ) -> None:
     spec = load(
@@ -28,7 +28,7 @@ def test_a_stateful_service_has_the_size_of_deploy_and_the_hostnames_of_its_own_
     assert mode.hostname == "db"
 
 
-def test_a_stateful_service_that_scales_itself_begins_with_its_least(load: Load) -> None:
+def test_an_autoscaled_stateful_service_starts_at_its_minimum(load: Load) -> None:
     (spec,) = load(
         "services: {db: {image: pg, deploy: {resources: {reservations: {cpus: 1}}}, x-swarmpy: "
         "{stateful: true, autoscale: {min: 2, max: 4, cpu: 70%}}}}"
@@ -44,22 +44,31 @@ def test_a_bare_service_is_one_task(load: Load) -> None:
 @pytest.mark.parametrize(
     ("service", "what"),
     [
-        ("deploy: {replicas: 2}, x-swarmpy: {bare: true}", "no service of one replica"),
-        ("deploy: {mode: global}, x-swarmpy: {bare: true}", "no service of one replica"),
-        ("deploy: {mode: global}, x-swarmpy: {stateful: true}", "deploy.mode is global"),
+        (
+            "deploy: {replicas: 2}, x-swarmpy: {bare: true}",
+            "requires a replicated service with one replica",
+        ),
+        (
+            "deploy: {mode: global}, x-swarmpy: {bare: true}",
+            "requires a replicated service with one replica",
+        ),
+        (
+            "deploy: {mode: global}, x-swarmpy: {stateful: true}",
+            "conflicts with deploy.mode global",
+        ),
         ("x-swarmpy: {stateful: maybe}", "true, false or a mapping"),
         ("x-swarmpy: {stateful: {partitions: 1}}", "partitions"),
     ],
     ids=["a bare one of two", "a bare global one", "mode", "truth", "key"],
 )
-def test_what_makes_no_sense_for_a_stateful_or_bare_service_is_refused(
+def test_invalid_stateful_or_bare_settings_are_rejected(
     load: Load, service: str, what: str
 ) -> None:
     with pytest.raises(InvalidManifest, match=what):
         load(f"services: {{db: {{image: pg, {service}}}}}")
 
 
-def test_volumes_are_declared_with_what_holds_their_data(load: Load) -> None:
+def test_volume_driver_scope_and_retention(load: Load) -> None:
     stack = load(
         "services: {db: {image: pg, volumes: ['data:/d', 'old:/o', 'nfs:/n']}}\n"
         "volumes:\n"
@@ -87,7 +96,7 @@ def test_volumes_are_declared_with_what_holds_their_data(load: Load) -> None:
     )
 
 
-def test_retain_false_lets_data_go_with_its_service_and_its_slot(load: Load) -> None:
+def test_retain_false_deletes_on_removal_and_on_scale_down(load: Load) -> None:
     [data] = load(
         "services: {db: {image: pg}}\nvolumes: {data: {x-swarmpy: {scope: slot, retain: false}}}"
     ).spec.volumes
@@ -98,13 +107,13 @@ def test_retain_false_lets_data_go_with_its_service_and_its_slot(load: Load) -> 
     ("volume", "what"),
     [
         ("x-swarmpy: {scope: everywhere}", "node, pinned, slot"),
-        ("x-swarmpy: {retain: false}", "the scope is node"),
+        ("x-swarmpy: {retain: false}", "cannot be used with scope node"),
         ("x-swarmpy: {scope: slot, retain: perhaps}", "true, false or a mapping"),
         ("external: true, driver: nfs", "external"),
         ("size: 1g", "size"),
     ],
     ids=["scope", "retain", "truth", "external", "key"],
 )
-def test_what_makes_no_sense_for_a_volume_is_refused(load: Load, volume: str, what: str) -> None:
+def test_invalid_volume_settings_are_rejected(load: Load, volume: str, what: str) -> None:
     with pytest.raises(InvalidManifest, match=what):
         load(f"services: {{db: {{image: pg}}}}\nvolumes: {{data: {{{volume}}}}}")

@@ -1,4 +1,4 @@
-"""A Compose file means here what it means to `docker stack deploy`, field by field."""
+"""The loader produces the same services as `docker stack deploy`, field by field."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ENVIRONMENT = {"TAG": "3", "TOKEN": "t"}
 
 
 def plain(spec: ServiceSpec) -> ServiceSpec:
-    """Return a service with its lists in one order, and what goes without saying said."""
+    """Return a service with its lists sorted and its defaults filled in."""
     (container,) = spec.task.containers
     container.name = ""
     for file in (*container.configs, *container.secrets):
@@ -35,7 +35,7 @@ def plain(spec: ServiceSpec) -> ServiceSpec:
 
 
 @pytest.mark.skipif(PROGRAM is None, reason="no docker program: apt-get install docker.io")
-def test_what_docker_reads_is_what_is_read_here() -> None:
+def test_services_equal_those_of_docker_stack_deploy() -> None:
     said = services_of_docker(FILE, "shop", ENVIRONMENT)
     theirs = {one["Name"]: plain(service_of(one)) for one in said}
     ours = load_stack([FILE], name="shop", environment=ENVIRONMENT).spec.services

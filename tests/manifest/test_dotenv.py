@@ -24,7 +24,7 @@ F=
     }
 
 
-@pytest.mark.parametrize("line", ["1A=2", "=x", "no spaces allowed", 'A="open'])
-def test_a_bad_line_is_named(line: str) -> None:
+@pytest.mark.parametrize("line", ["A/B=2", "=x", "no spaces allowed", 'A="open'])
+def test_an_invalid_line_is_reported_with_its_number(line: str) -> None:
     with pytest.raises(InvalidManifest, match=r"\.env:2:1"):
         read_dotenv(f"OK=1\n{line}\n", ".env")

@@ -13,10 +13,10 @@ def replaced(text: str) -> tuple[str, list[str]]:
     problems = Problems()
     value = interpolate(Scalar(Place("f", 1, 1), text, plain=True), ENVIRONMENT, problems, "p")
     assert isinstance(value, Scalar)
-    return value.text, [line for _, line in problems._faults]
+    return value.text, [line for _, line in problems._errors]
 
 
-def test_a_variable_that_nobody_set_is_warned_about() -> None:
+def test_an_unset_variable_causes_a_warning() -> None:
     problems = Problems()
     text = "${SET} ${NONE} $NONE2 ${NONE3-} ${NONE4:+x}"
     interpolate(Scalar(Place("f", 1, 1), text, plain=False), {"SET": ""}, problems, "p")
@@ -45,22 +45,22 @@ def test_variables_are_replaced(text: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "message"),
     [
-        ("${A", "${ without its }"),
-        ("${NONE:-x", "without its }"),
-        ("${1}", "no name after ${"),
+        ("${A", "${ has no closing }"),
+        ("${NONE:-x", "has no closing }"),
+        ("${1}", "no variable name after ${"),
         ("${NONE:?the key}", "variable NONE is not set: the key"),
         ("${EMPTY:?}", "it is required"),
         ("${A!}", "is followed by '!'"),
-        ("${NONE:-" * 20 + "}" * 20, "nested deeper than 16"),
+        ("${NONE:-" * 70 + "}" * 70, "nested deeper than 64"),
     ],
 )
-def test_faults_name_the_place(text: str, fault: str) -> None:
-    _, faults = replaced(text)
-    assert len(faults) == 1
-    assert faults[0].startswith("f:1:1 p: ")
-    assert fault in faults[0]
+def test_errors_include_the_position(text: str, message: str) -> None:
+    _, errors = replaced(text)
+    assert len(errors) == 1
+    assert errors[0].startswith("f:1:1 p: ")
+    assert message in errors[0]
 
 
 @given(st.text(alphabet="$${}:-?+AB \\", max_size=40))

@@ -10,17 +10,17 @@ from swarmpy.manifest.units import duration_s, port_range, size_bytes
     ("text", "number"),
     [("0", 0), ("-12", -12), ("+7", 7), ("0o17", 15), ("0xfF", 255), ("010", 10)],
 )
-def test_whole_numbers_are_those_of_yaml_1_2(text: str, number: int) -> None:
+def test_yaml_1_2_integers(text: str, number: int) -> None:
     assert scalars.as_integer(text) == number
 
 
 @pytest.mark.parametrize("text", ["22:22", "1_000", "0b11", "", "1.0", "٣", "1" * 65])
-def test_what_yaml_1_1_called_a_number_is_text(text: str) -> None:
+def test_yaml_1_1_integers_are_strings(text: str) -> None:
     assert scalars.as_integer(text) is None
 
 
 @pytest.mark.parametrize("text", ["no", "off", "y", "YES", "On"])
-def test_the_norway_problem_is_gone(text: str) -> None:
+def test_yaml_1_1_booleans_are_strings(text: str) -> None:
     assert scalars.as_boolean(text) is None
     assert not scalars.is_null(text)
 
@@ -33,7 +33,7 @@ def test_numbers(text: str, number: float) -> None:
 
 
 @pytest.mark.parametrize("text", [".inf", "nan", "1e999", "1.2.3"])
-def test_what_is_not_finite_is_no_number(text: str) -> None:
+def test_infinite_and_malformed_numbers_are_rejected(text: str) -> None:
     assert scalars.as_number(text) is None
 
 
@@ -45,8 +45,8 @@ def test_durations(text: str, seconds: float) -> None:
     assert duration_s(text) == pytest.approx(seconds)
 
 
-@pytest.mark.parametrize("text", ["", "10", "s", "1s 2s", "-1s", "1w", "1m1"])
-def test_what_is_no_duration(text: str) -> None:
+@pytest.mark.parametrize("text", ["", "10", "s", "1s 2s", "-1s", "1y", "1m1"])
+def test_invalid_durations(text: str) -> None:
     assert duration_s(text) is None
 
 

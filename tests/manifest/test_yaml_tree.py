@@ -9,7 +9,7 @@ from swarmpy.manifest.tree import Fields, Items, Scalar
 from swarmpy.manifest.yaml_tree import read_yaml
 
 
-def test_every_value_knows_its_line_and_column() -> None:
+def test_every_value_has_a_line_and_column() -> None:
     tree = read_yaml("a:\n  b: [one, two]\n", "f.yaml")
     assert isinstance(tree, Fields)
     inner = tree.entries["a"].value
@@ -43,37 +43,37 @@ def test_merge_keys_fill_in_what_is_missing() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("a: 1\na: 2\n", "f:2:1 a: duplicate key, it stands at f:1:1 already"),
+        ("a: 1\na: 2\n", "f:2:1 a: duplicate key, first defined at f:1:1"),
         ("a: [1\n", "f:2:1: "),
-        ("a: *b\n", "f:1:4: alias *b names no anchor before it"),
-        ("a: 1\n---\nb: 2\n", "f:2:1: another document begins here"),
+        ("a: *b\n", "f:1:4: alias *b has no anchor before it"),
+        ("a: 1\n---\nb: 2\n", "f:2:1: too many documents"),
         ("a: !!python/object:os.system x\n", "f:1:4: tag tag:yaml.org,2002:python/object"),
         ("? [a]\n: 1\n", "f:1:3: a key must be text"),
         ("a:\n\t- b\n", "f:2:1: "),
         ("[" * 100 + "]" * 100, "nested deeper than 64"),
-        ("a: &a [" + "x, " * 400 + "]\nb: [" + "*a, " * 400 + "]", "more than 100000 values"),
-        ("x" * (1 << 20) + "y", "larger than 1 MiB"),
-        ("a: \x00", "f"),
+        ("a: &a [" + "x, " * 1500 + "]\nb: [" + "*a, " * 1500 + "]", "than 2,000,000 values"),
+        ("x" * (32 << 20) + "y", "larger than 32 MiB"),
+        ("a: \x00", "f:1:4: control character U+0000"),
     ],
     ids=[
         "duplicate", "no end", "alias", "documents", "tag", "key", "tab", "depth", "bomb", "size",
         "control character",
     ],
 )  # fmt: skip
-def test_faults_are_located(text: str, message: str) -> None:
+def test_errors_include_the_position(text: str, message: str) -> None:
     with pytest.raises(InvalidManifest) as caught:
         read_yaml(text, "f")
     assert message in str(caught.value)
 
 
-def test_a_bomb_of_aliases_is_refused_at_once() -> None:
+def test_an_alias_bomb_is_rejected() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [" + ", ".join([f"*a{n - 1}"] * 9) + "]" for n in range(1, 12)]
-    with pytest.raises(InvalidManifest, match="more than 100000"):
+    with pytest.raises(InvalidManifest, match="more than 2,000,000 values"):
         read_yaml("\n".join(lines), "f")
 
 
 @given(st.text(max_size=200))
-def test_any_text_is_a_tree_or_a_named_fault(text: str) -> None:
+def test_any_text_parses_or_raises_invalid_manifest(text: str) -> None:
     with contextlib.suppress(InvalidManifest):
         read_yaml(text, "f")

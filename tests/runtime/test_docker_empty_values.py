@@ -1,7 +1,6 @@
 """Empty and zero values in a Compose file reach the container, and differ from unset ones."""
 
 from __future__ import annotations
-from swarmpy.interfaces import Dependencies
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +8,7 @@ from pathlib import Path
 import pytest
 from docker import APIClient
 
+from swarmpy.interfaces import Dependencies
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, TaskSpec

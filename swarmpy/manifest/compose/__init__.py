@@ -1,1 +1,1 @@
-"""Compose files: https://github.com/compose-spec/compose-spec. One section of the file a module."""
+"""Converts Compose files to a StackSpec."""

@@ -63,7 +63,7 @@ class _Resolver:
             reference = child(service, KEY)
             if reference is None or is_nothing(reference):
                 link = None
-            elif (link := self._find_base(reference, link[0], path)) in chain:
+            elif (link := self._find_base(reference, link[0], path)) and link in chain:
                 names = " -> ".join(name for _, name in (*chain, link))
                 what = f"circular reference: {names}"
                 self._sources.problems.add(reference.place, path, what, remedy="remove one of them")

@@ -1,7 +1,4 @@
-"""A whole Compose file becomes a stack.
-
-Finds where in the file something stands that the swarm would refuse.
-"""
+"""Converts the merged tree of a Compose project to a StackSpec, and validates the result."""
 
 from __future__ import annotations
 
@@ -30,7 +27,7 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import child
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, StackSpec
 
-KEYS = {
+COMPOSE_KEYS = {
     "args": "command",
     "block_io": "blkio_config",
     "command": "entrypoint",
@@ -54,29 +51,31 @@ KEYS = {
     "swappiness": "mem_swappiness",
     "update": "deploy",
 }
-"""Field of a spec -> the key that says it, where that is called otherwise."""
-_LINE = re.compile(r"(\w+)\[(.+?)\]((?:\.[\w.\[\]]+)?): (.*)")
+"""Spec field -> its Compose key, where the names differ."""
+_VALIDATION_ERROR = re.compile(r"(\w+)\[(.+?)\]((?:\.[\w.\[\]]+)?): (.*)")
 
 
 def check_spec(spec: StackSpec, file: Reader, context: Context) -> None:
-    """Record what the swarm would refuse of a stack, where the file says it."""
-    askers = {("cron_jobs", one.name): one.name for one in spec.cron_jobs}
-    askers |= {("routes", one.name): one.backends[0].service for one in spec.routes if one.backends}
+    """Run the manager's validation, and record each error at its position in the file."""
+    owners = {("cron_jobs", job.name): job.name for job in spec.cron_jobs}
+    owners |= {
+        ("routes", route.name): route.backends[0].service for route in spec.routes if route.backends
+    }
     for line in faults_of_stack(spec).lines:
-        _record(line, file, context, askers)
+        _record(line, file, context, owners)
 
 
 def _record(
-    line: str, file: Reader, context: Context, askers: Mapping[tuple[str, str], str]
+    line: str, file: Reader, context: Context, owners: Mapping[tuple[str, str], str]
 ) -> None:
-    """`askers` name the service for what has no section of its own."""
-    match = _LINE.fullmatch(line)
+    """Record one validation error. `owners` maps cron jobs and routes to their service."""
+    match = _VALIDATION_ERROR.fullmatch(line)
     kind, name, fields, what = match.groups() if match else ("", "", "", line)
     what = what.replace("; ", ", ")
     if kind == "routes":
         fields, what = "", f"route {name}: {fields.lstrip('.')} {what}"
-    if (kind, name) in askers:
-        kind, name = "services", askers[kind, name]
+    if (kind, name) in owners:
+        kind, name = "services", owners[kind, name]
     section = file.section(kind) if file.has(kind) else None
     name = name.removeprefix(f"{context.stack}_")
     if section is None or name not in section.entries():
@@ -84,15 +83,15 @@ def _record(
         return
     key = ""
     place, path = section.place_of(name), section.path_of(name)
-    one = section.section(name)
-    for field in re.findall(r"[a-z_]+", fields) if one else ():
-        key = KEYS.get(field, field)
-        if one and key in one.entries():
-            place, path = one.place_of(key), one.path_of(key)
+    item = section.section(name)
+    for field in re.findall(r"[a-z_]+", fields) if item else ():
+        key = COMPOSE_KEYS.get(field, field)
+        if item and key in item.entries():
+            place, path = item.place_of(key), item.path_of(key)
             break
     else:
         key = ""
-    if fields and key in {"", "deploy"}:  # which say too little by themselves
+    if fields and key in {"", "deploy"}:  # the position alone does not identify the field
         what = f"{fields.lstrip('.')} {what}"
     context.problems.add(place, path, what)
 
@@ -103,65 +102,65 @@ REFUSED = {"models": "run the models as services"}
 
 
 def read_stack(file: Reader, context: Context) -> StackSpec:
-    """Return the stack; what is wrong is recorded in the context's problems."""
+    """Return the stack. Errors are recorded in `context.problems`."""
     if file.has("apiVersion"):
-        file.fault("apiVersion", "is a manifest of Kubernetes", remedy="swarmpy apply -f FILE")
+        file.fault("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
         return StackSpec()
     if _is_version_1(file):
-        what = "is of Compose's version 1, whose services stand at the top"
-        file.fault("services", what, remedy="write them below 'services:', each line further in")
+        what = "is missing: the file uses Compose format 1, with services at the top level"
+        file.fault("services", what, remedy="indent them under 'services:'")
         return StackSpec()
     file.text("name")
-    file.pass_over({"version": "there is one version of Compose files now"})
+    file.pass_over({"version": "the Compose format is no longer versioned"})
     network_names, networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(file.sections("services"))
-    left_out = {
+    inactive = {
         name: profiles
         for name, item in sections.items()
-        if (profiles := item.texts("profiles")) and not _is_wanted(profiles, context)
+        if (profiles := item.texts("profiles")) and not _is_active(profiles, context)
     }
-    users = [item for name, item in sections.items() if name not in left_out]
+    users = [item for name, item in sections.items() if name not in inactive]
     mentioned = mentioned_names([*users, *(job for _, job in file.sections("jobs"))])
-    around = Surroundings(
+    declarations = Surroundings(
         services={name: context.stored_name(name) for name in sections},
-        active_services=sections.keys() - left_out.keys(),
+        active_services=sections.keys() - inactive.keys(),
         networks=network_names,
         volumes=volume_names,
         configs=read_declared(file, "configs", mentioned, context),
         secrets=read_declared(file, "secrets", mentioned, context),
     )
-    read = {}
+    loaded = {}
     for name, item in sections.items():
-        with context.problems.tolerate("its profile is not active" if name in left_out else ""):
-            read[name] = read_service(name, item, around, context)
-    specs = {name: spec for name, (spec, _) in read.items()}
+        with context.problems.tolerate("its profile is not active" if name in inactive else ""):
+            loaded[name] = read_service(name, item, declarations, context)
+    specs = {name: spec for name, (spec, _) in loaded.items()}
     _connect(specs, sections, context)
-    for name in left_out:
+    for name in inactive:
         del specs[name], sections[name]
     let_end(specs, sections)
     check_addresses(specs, networks, sections)
     joined = pods.join(specs, sections, context)
-    cron_jobs = [job for name, (_, job) in read.items() if job is not None and name in specs]
-    at_times = {cron_job.name for cron_job in cron_jobs}
+    cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
+    cron_names = {cron_job.name for cron_job in cron_jobs}
     for name, job in file.sections("jobs"):
         profiles = job.texts("profiles")
-        found = read_job(name, job, around, context)
-        cron_jobs += found if not profiles or _is_wanted(profiles, context) else []
+        found = read_job(name, job, declarations, context)
+        cron_jobs += found if not profiles or _is_active(profiles, context) else []
     if not specs and not cron_jobs and context.problems.is_clean:
         file.fault("services", "is empty", "at least one service")
-    check_dependencies(specs.values(), at_times, left_out, sections, context)
-    routes = read_routes(sections, specs | joined, around.secrets, context.elsewhere)
+    check_dependencies(specs.values(), cron_names, inactive, sections, context)
+    routes = read_routes(sections, specs | joined, declarations.secrets, context.elsewhere)
     file.done(REFUSED)
     runs = [cron_job.job for cron_job in cron_jobs]
     return StackSpec(
         name=context.stack,
-        services=[spec for spec in specs.values() if spec.name not in at_times],
+        services=[spec for spec in specs.values() if spec.name not in cron_names],
         cron_jobs=cron_jobs,
-        networks=_used(networks, context, [*specs.values(), *runs]),
+        networks=_used_networks(networks, context, [*specs.values(), *runs]),
         volumes=volumes,
-        configs=_own(ConfigSpec, around.configs),
-        secrets=_own(SecretSpec, around.secrets),
+        configs=_file_specs(ConfigSpec, declarations.configs),
+        secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
     )
 
@@ -183,29 +182,29 @@ def _connect(
     apply_volumes_from(containers, sections, context)
 
 
-def _is_wanted(profiles: list[str], context: Context) -> bool:
+def _is_active(profiles: list[str], context: Context) -> bool:
     return not context.profiles.isdisjoint((*profiles, "*"))
 
 
-def _own(kind: type[S], declared: Mapping[str, Declared]) -> list[S]:
-    """Return the specs of what the file declares with its content."""
+def _file_specs(kind: type[S], declared: Mapping[str, Declared]) -> list[S]:
+    """Return the specs of the configs or secrets that are not external."""
     return [
         kind(
-            name=one.name,
-            labels=one.labels,
-            data=one.data,
-            entries=one.entries,
-            template=one.template,
+            name=item.name,
+            labels=item.labels,
+            data=item.data,
+            entries=item.entries,
+            template=item.template,
         )
-        for one in declared.values()
-        if one.data is not None
+        for item in declared.values()
+        if item.data is not None
     ]
 
 
-def _used(
+def _used_networks(
     networks: list[NetworkSpec], context: Context, services: list[ServiceSpec]
 ) -> list[NetworkSpec]:
-    """Leave out the networks that no file declares, where no service is on them."""
+    """Drop the default and host networks if no service is attached to them."""
     joined = {network.network for spec in services for network in spec.task.networks}
-    unasked = {context.stored_name(DEFAULT), context.stored_name(HOST)} - joined
-    return [spec for spec in networks if spec.name not in unasked]
+    unused = {context.stored_name(DEFAULT), context.stored_name(HOST)} - joined
+    return [spec for spec in networks if spec.name not in unused]

@@ -1,4 +1,4 @@
-"""Configs and secrets: what the file declares, and what a service is shown of it."""
+"""Reads configs and secrets: the top-level declarations, and a service's references to them."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ CHANGES = {"roll": FILE_CHANGE_ROLL, "live": FILE_CHANGE_LIVE}
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """One config or secret of the file."""
+    """A top-level config or secret."""
 
     name: str
-    """In the swarm."""
+    """The swarm-wide name."""
     labels: Mapping[str, str]
     data: bytes | None
-    """None for an external one, which is there already."""
+    """None if it is external or could not be read."""
     entries: Mapping[str, bytes] = field(default_factory=dict)
     template: bool = False
 
@@ -56,7 +56,7 @@ def read_declared(
     """
     found: dict[str, Declared] = {}
     for name, section in file.sections(kind):
-        external, given = read_external(section)
+        external, explicit_name = read_external(section)
         extension = section.section(EXTENSION)
         entries = _entries(extension, context) if extension else {}
         data = None
@@ -65,27 +65,27 @@ def read_declared(
         else:
             data = b"" if entries else _data(section, context, is_used=name in mentioned)
         if kind == "secrets":
-            _note_written(name, section, context)
+            _warn_if_inline(name, section, context)
         template = section.choice("template_driver", {"golang": True}, default=False)
         labels = section.filled("labels")
-        section.done(dict.fromkeys(("driver", "driver_opts"), "give file, content or environment"))
-        stored = given or (name if external else context.stored_name(name))
+        section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
+        stored = explicit_name or (name if external else context.stored_name(name))
         found[name] = Declared(stored, labels, data, entries, template)
     return found
 
 
-def _note_written(name: str, section: Reader, context: Context) -> None:
-    """Warn of a secret that stands in the file itself: the file's text is then not kept."""
+def _warn_if_inline(name: str, section: Reader, context: Context) -> None:
+    """Warn about an inline secret. The stack's source text is then not stored."""
     extension = section.section(EXTENSION)
     keys = extension.section("keys") if extension else None
-    written = [key for key in keys.names() if _is_written(keys, key)] if keys else []
-    if section.has("content") or written:
+    inline = [key for key in keys.names() if _is_inline(keys, key)] if keys else []
+    if section.has("content") or inline:
         context.inline_secrets.append(name)
-        what = "is written in the file, so the stack is kept without the file's text"
+        what = "has inline content, so the Compose file's text is not stored with the stack"
         section.problems.warn(section.place, section.path, what)
 
 
-def _is_written(keys: Reader, key: str) -> bool:
+def _is_inline(keys: Reader, key: str) -> bool:
     value = keys.value(key)
     return not isinstance(value, Fields) or "content" in value.entries
 
@@ -93,7 +93,7 @@ def _is_written(keys: Reader, key: str) -> bool:
 def _refuse_content(section: Reader) -> None:
     for key in SOURCES:
         if section.has(key):
-            section.fault(key, "is given for an external one", remedy="remove one of them")
+            section.fault(key, "cannot be combined with external", remedy="remove one of them")
 
 
 def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes | None:
@@ -127,7 +127,7 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
 
 
 def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
-    """Return key -> data of `keys`: texts, or as a whole config is given."""
+    """Return key -> data for `x-swarmpy.keys`. A value is a string, or a mapping with a source."""
     entries: dict[str, bytes] = {}
     keys = extension.section("keys")
     for key in keys.names() if keys else ():
@@ -145,13 +145,13 @@ def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
 def read_sources(
     service: Reader, configs: Mapping[str, Declared], secrets: Mapping[str, Declared]
 ) -> list[EnvironmentSource]:
-    """Return the environment that `x-swarmpy.environment_from` takes from configs and secrets."""
+    """Return the variables that `x-swarmpy.environment_from` takes from configs and secrets."""
     extension = service.section(EXTENSION)
     sources = []
     for section in extension.readers("environment_from") if extension else ():
         kinds = [kind for kind in ("config", "secret") if section.has(kind)]
         if len(kinds) != 1:
-            section.fault("config", "or secret is missing, or both are there", "one of them")
+            section.fault("config", "invalid source", "exactly one of config and secret")
         source = EnvironmentSource(
             variable=section.text("variable"),
             prefix=section.text("prefix"),
@@ -182,7 +182,7 @@ def read_references(
         if isinstance(item, Fields):
             reference = _long_reference(Reader(item, path, service.problems))
         else:
-            reference = FileReference(name=as_text(item, path, service.problems))
+            reference = FileReference(name=as_text(item, path, service.problems) or "")
         target = reference.target or reference.name
         reference.target = target if target.startswith("/") else root + target
         by_target[posixpath.normpath(reference.target)] = path, item, reference
@@ -204,7 +204,7 @@ def _long_reference(section: Reader) -> FileReference:
         target=section.text("target"),
         uid=section.integer("uid", most=ID_MAX),
         gid=section.integer("gid", most=ID_MAX),
-        mode=mode,
+        mode=mode or 0,
         no_permissions=mode == 0,
     )
     if (extension := section.section(EXTENSION)) is not None:
@@ -232,14 +232,16 @@ def read_mode(section: Reader) -> int | None:
     if mode is None or not 0 <= mode <= MODE_MAX:
         section.fault("mode", f"found {text!r}", "octal permissions such as 0440")
         return None
-    if value.plain and re.fullmatch("[1-7][0-7]{2,3}", text) and not _is_usual_mode(mode):
+    may_be_octal = value.plain and re.fullmatch("[1-7][0-7]{2,3}", text)
+    if may_be_octal and (_is_usual_mode(int(text, 8)) or not _is_usual_mode(mode)):
         what = f"{text} is decimal and means {mode:04o}, write 0{text} if you meant octal"
         section.problems.warn(value.place, section.path_of("mode"), what)
     return mode
 
 
 def _is_usual_mode(mode: int) -> bool:
-    """Return whether the owner can read, and no class has a right that the one before lacks."""
+    """Return whether the owner can read, writers can read, and rights narrow towards others."""
     owner, group, others = mode >> 6 & 7, mode >> 3 & 7, mode & 7
-    is_nested = owner & group == group and group & others == others
-    return mode == 0o1777 or (mode <= 0o777 and bool(owner & 4) and is_nested)
+    narrows = owner & group == group and group & others == others
+    writers_can_read = all(bits & 6 != 2 for bits in (group, others))
+    return mode == 0o1777 or (mode <= 0o777 and owner >= 4 and narrows and writers_can_read)

@@ -1,10 +1,10 @@
-"""What `x-swarmpy.ingress` of a service asks for: the HTTP requests that it answers.
+"""Reads `x-swarmpy.ingress`: the HTTP routes to a service.
 
 x-swarmpy:
   ingress: shop.example                        # or shop.example/cart, or /cart for every host
   ingress: {host: [shop.example, www.shop.example], path: /cart, port: 8080, tls: acme}
   ingress:                                     # several
-    - {host: shop.example, weight: 90}         # a second service with the same host has the rest
+    - {host: shop.example, weight: 90}         # a second service with the same host gets the rest
     - {host: api.example, strip_prefix: /v1, rate_limit: {average: 100}, tls: {secret: api-cert}}
 """
 
@@ -48,11 +48,11 @@ PROTOCOLS = {"http": HTTP_VERSION_1, "h2c": HTTP_VERSION_2, "grpc": HTTP_VERSION
 
 
 def read_ingress(extension: Reader, service: str, port: int) -> Iterator[RouteSpec]:
-    """Yield the routes to `service`, without names; they lead to `port` unless they say so."""
+    """Yield the unnamed routes to `service`. `port` is the default target port."""
     value = extension.value("ingress")
     if isinstance(value, Scalar):
         backend = RouteBackend(service=service, port=port)
-        yield RouteSpec(matches=[_place(value.text)], backends=[backend])
+        yield RouteSpec(matches=[_short_match(value.text)], backends=[backend])
     elif isinstance(value, Items):
         for path, item in extension.items("ingress"):
             yield _route(Reader(item, path, extension.problems), service, port)
@@ -60,8 +60,8 @@ def read_ingress(extension: Reader, service: str, port: int) -> Iterator[RouteSp
         yield _route(Reader(value, extension.path_of("ingress"), extension.problems), service, port)
 
 
-def _place(text: str) -> HttpMatch:
-    """Return what `shop.example/cart` means."""
+def _short_match(text: str) -> HttpMatch:
+    """Parse the short syntax HOST/PATH, such as `shop.example/cart`."""
     host, slash, path = text.partition("/")
     return HttpMatch(hosts=[host] if host else [], path=slash + path)
 
@@ -106,7 +106,7 @@ def _match(item: Reader) -> HttpMatch:
 
 
 def _texts(item: Reader, key: str) -> list[str]:
-    """Return one text, or a list of them."""
+    """Return a list of strings; a single string counts as a list of one."""
     value = item.value(key)
     if value is None:
         return []
@@ -114,7 +114,7 @@ def _texts(item: Reader, key: str) -> list[str]:
 
 
 def _filters(item: Reader) -> Iterator[HttpFilter]:
-    """Yield them in the order in which they make sense: who may ask comes before what is asked."""
+    """Yield the filters in execution order: access control comes before rewriting."""
     if item.has("allow"):
         yield HttpFilter(ip_allow_list=IpAllowList(ranges=_texts(item, "allow")))
     rate = item.section("rate_limit")
@@ -141,7 +141,7 @@ def _filters(item: Reader) -> Iterator[HttpFilter]:
 
 
 def _read_tls(item: Reader, route: RouteSpec) -> None:
-    """`tls: acme`, `tls: cluster`, or a mapping. Plain requests are then sent to https."""
+    """Read `tls: acme`, `tls: cluster` or a mapping. By default, HTTP redirects to HTTPS."""
     value = item.value("tls")
     if value is None:
         return
@@ -160,7 +160,7 @@ def _read_tls(item: Reader, route: RouteSpec) -> None:
         tls.cluster = True
     elif source or not tls.secret:
         expected = "acme, cluster, or {secret: NAME}"
-        item.fault("tls", f"found {source!r}" if source else "names no certificate", expected)
+        item.fault("tls", f"found {source!r}" if source else "has no certificate source", expected)
     route.tls.CopyFrom(tls)
 
 

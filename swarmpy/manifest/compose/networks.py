@@ -1,4 +1,4 @@
-"""Networks: what the file declares, and which a service joins."""
+"""Reads the top-level `networks`, and a service's network attachments."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
 from swarmpy.manifest.compose.context import Context, read_external
-from swarmpy.manifest.compose.service.host import OTHERS
+from swarmpy.manifest.compose.service.host import USE_A_POD
 from swarmpy.manifest.problems import nearest
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import Items, Scalar
@@ -17,32 +17,32 @@ DEFAULT = "default"
 HOST = "host"
 BRIDGE = "bridge"
 DRIVERS = {BRIDGE: BRIDGE, "overlay": "overlay", "host": HOST}
-OF_POOLS = dict.fromkeys(
-    ("gateway", "ip_range", "aux_addresses"), "the swarm hands out a network's addresses"
+IGNORED_POOL_KEYS = dict.fromkeys(
+    ("gateway", "ip_range", "aux_addresses"), "the swarm allocates network addresses"
 )
-OF_IPAM = dict.fromkeys(("driver", "options"), "the swarm hands out a network's addresses")
-OF_ATTACHMENTS = {
+IGNORED_IPAM_KEYS = dict.fromkeys(("driver", "options"), "the swarm allocates network addresses")
+IGNORED_ATTACHMENT_KEYS = {
     **dict.fromkeys(
         ("ipv6_address", "link_local_ips"),
-        "each task gets an address of its own; the service's name leads there",
+        "each task gets its own address; use the service's DNS name",
     ),
-    "mac_address": "each task's is made from its address",
-    "driver_opts": "the swarm's networks have no such options",
-    "interface_name": "the engine names them",
+    "mac_address": "a task's MAC address is derived from its IP address",
+    "driver_opts": "swarm networks have no such options",
+    "interface_name": "the engine names the interfaces",
 }
 
 
 def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[NetworkSpec]]:
-    """Return the file's network names -> the swarm's, and the networks to make."""
+    """Return each network's swarm-wide name by its name in the file, and the stack's own specs."""
     names: dict[str, str] = {}
     specs: list[NetworkSpec] = []
     for name, network in file.sections("networks"):
-        external, given = read_external(network)
-        if external and (given or name) == HOST:
-            names[name] = context.stored_name(HOST)  # made when a service is on it
+        external, explicit_name = read_external(network)
+        if external and (explicit_name or name) == HOST:
+            names[name] = context.stored_name(HOST)  # created only if a service uses it
             network.done()
             continue
-        names[name] = given or (name if external else context.stored_name(name))
+        names[name] = explicit_name or (name if external else context.stored_name(name))
         spec = NetworkSpec(
             name=names[name],
             labels=network.filled("labels"),
@@ -54,7 +54,7 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
         _read_subnets(network, spec)
         _read_options(network, spec)
         if not network.boolean("enable_ipv4", default=True):
-            network.pass_over({"enable_ipv4": "every network speaks IPv4, too"})
+            network.pass_over({"enable_ipv4": "IPv4 is always enabled"})
         network.done()
         if not external:
             specs.append(spec)
@@ -68,19 +68,19 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
 
 
 def _read_driver(network: Reader) -> str:
-    """Return the driver. Who writes bridge for one machine means a network of all that is there."""
+    """Return the driver. `bridge` in a single-host file means a network for all containers."""
     driver = network.choice("driver", DRIVERS, "")
     extension = network.section(EXTENSION)
     if extension is not None:
-        is_of_node = extension.choice("scope", {"node": True, "swarm": False}, default=False)
+        is_node_scoped = extension.choice("scope", {"node": True, "swarm": False}, default=False)
         extension.done()
-        if is_of_node and driver not in {"", BRIDGE}:
-            extension.fault("scope", f"is node, and the driver is {driver}", "no driver")
-        if is_of_node:
+        if is_node_scoped and driver not in {"", BRIDGE}:
+            extension.fault("scope", f"node conflicts with driver {driver}", "no driver")
+        if is_node_scoped:
             return BRIDGE
     if driver == BRIDGE:
         place, path = network.place_of("driver"), network.path_of("driver")
-        what = "'bridge' reaches containers on all nodes; x-swarmpy: {scope: node} keeps it to one"
+        what = "'bridge' spans all nodes here; x-swarmpy: {scope: node} limits it to one"
         network.problems.warn(place, path, what)
         return ""
     return driver
@@ -94,7 +94,7 @@ def _read_options(network: Reader, spec: NetworkSpec) -> None:
         spec.encrypted = not options.text("encrypted") or options.boolean("encrypted")
     spec.mtu_bytes = options.integer(MTU_OPTION)
     others = [name for name in options.names() if name not in {"encrypted", MTU_OPTION}]
-    options.pass_over(dict.fromkeys(others, "the swarm's networks have no such option"))
+    options.pass_over(dict.fromkeys(others, "swarm networks have no such option"))
     options.done()
 
 
@@ -106,43 +106,43 @@ def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
         subnet = pool.text("subnet")
         field = "ipv6_subnet" if ":" in subnet else "subnet"
         if getattr(spec, field) and subnet:
-            pool.fault("subnet", "is a second one", "one IPv4 and one IPv6 subnet a network")
+            pool.fault("subnet", "too many subnets", "at most one IPv4 and one IPv6 subnet")
         elif subnet:
             setattr(spec, field, subnet)
-        pool.pass_over(OF_POOLS)
-    ipam.pass_over(OF_IPAM)
+        pool.pass_over(IGNORED_POOL_KEYS)
+    ipam.pass_over(IGNORED_IPAM_KEYS)
     ipam.done()
 
 
 def read_attachments(
     service: Reader, names: Mapping[str, str], context: Context
 ) -> list[NetworkAttachment]:
-    """Return the networks of a service, the default one when it names none."""
+    """Return the networks of a service, or the default network if it lists none."""
     if service.text("network_mode"):
-        return _of_mode(service, names, context)
+        return _read_network_mode(service, names, context)
     value = service.value("networks")
     if not _lists_networks(service):
         return [NetworkAttachment(network=names[DEFAULT])]
-    wanted: dict[str, tuple[float, NetworkAttachment]] = {}
+    requested: dict[str, tuple[float, NetworkAttachment]] = {}
     if isinstance(value, Items):
-        wanted = {name: (0, NetworkAttachment()) for name in service.texts("networks")}
+        requested = {name: (0, NetworkAttachment()) for name in service.texts("networks")}
     else:
         for name, section in service.sections("networks"):
             priority = section.number("gw_priority") or section.number("priority")
             attachment = NetworkAttachment(
                 aliases=section.texts("aliases"), address=section.text("ipv4_address")
             )
-            wanted[name] = (-priority, attachment)
+            requested[name] = (-priority, attachment)
             section.boolean("use_service_name_alias", default=True)
-            section.pass_over(OF_ATTACHMENTS)
+            section.pass_over(IGNORED_ATTACHMENT_KEYS)
             section.done()
     attachments = []
-    for name, (_, attachment) in sorted(wanted.items(), key=lambda one: one[1][0]):
+    for name, (_, attachment) in sorted(requested.items(), key=lambda item: item[1][0]):
         if name in names:
             attachment.network = names[name]
             attachments.append(attachment)
         else:
-            add = f"add it under the file's networks: {name}: {{}}"
+            add = f"add it to the top-level networks: {name}: {{}}"
             remedy = nearest(name, names) or add
             service.fault("networks", f"network {name!r} is not declared", remedy=remedy)
     return attachments
@@ -159,47 +159,47 @@ def check_addresses(
     networks: Iterable[NetworkSpec],
     sections: Mapping[str, Reader],
 ) -> None:
-    """Record each address that is asked for and not of its network; take away those that the
-    network itself has.
-    """
-    subnets = {one.name: one.subnet for one in networks if one.subnet}
+    """Report static addresses outside their subnet, and drop those of the gateway."""
+    subnets = {network.name: network.subnet for network in networks if network.subnet}
     for name, spec in specs.items():
         for attachment in spec.task.networks:
             subnet = subnets.get(attachment.network)
             if not subnet or not attachment.address:
                 continue
-            section, shown = sections[name], f"ipv4_address {attachment.address}"
-            if not _is_in(attachment.address, subnet):
-                section.fault("networks", f"{shown} is not of the network", f"one of {subnet}")
+            section, subject = sections[name], f"ipv4_address {attachment.address}"
+            if not _is_in_subnet(attachment.address, subnet):
+                section.fault(
+                    "networks", f"{subject} is outside the subnet", f"an address in {subnet}"
+                )
             elif attachment.address == gateway_of(subnet):
-                why = "has no effect: it is the gateway here; the service's name leads to it"
+                reason = "has no effect: it is the network's gateway; use the service's DNS name"
                 place, path = section.place_of("networks"), section.path_of("networks")
-                section.problems.warn(place, path, f"{shown} {why}")
+                section.problems.warn(place, path, f"{subject} {reason}")
                 attachment.ClearField("address")
 
 
-def _is_in(address: str, subnet: str) -> bool:
+def _is_in_subnet(address: str, subnet: str) -> bool:
     try:
         return IPv4Address(address) in IPv4Network(subnet, strict=False)
     except ValueError:
-        return True  # whoever checks the whole stack says what is wrong with either
+        return True  # stack validation reports the invalid address or subnet
 
 
-def _of_mode(
+def _read_network_mode(
     service: Reader, names: Mapping[str, str], context: Context
 ) -> list[NetworkAttachment]:
     mode = service.text("network_mode")
     if _lists_networks(service):
-        service.fault("network_mode", "is given, and networks too", remedy="keep one of them")
+        service.fault("network_mode", "cannot be combined with networks", remedy="keep one of them")
     match mode.partition(":")[0]:
         case "host":
             return [NetworkAttachment(network=context.stored_name(HOST))]
-        case "none" | "service":  # the latter joins that one's pod: shared_network.py
+        case "none" | "service":  # service:NAME joins that service's pod, see service/pods.py
             return []
         case "bridge" | "default":
             return [NetworkAttachment(network=names[DEFAULT])]
         case "container":
-            service.fault("network_mode", f"{mode!r} is of another container", remedy=OTHERS)
+            service.fault("network_mode", f"{mode!r} refers to another container", remedy=USE_A_POD)
         case _:
             service.fault("network_mode", f"found {mode!r}", "host, none or bridge")
     return []

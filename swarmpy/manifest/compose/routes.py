@@ -1,4 +1,4 @@
-"""The routes of a Compose file: those that its services ask for, in our words or in Traefik's."""
+"""Collects the HTTP routes of a Compose file, from `x-swarmpy.ingress` and Traefik labels."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig
 
 PORT = 80
-"""Of a service that publishes none, or several."""
+"""The default for a service that has no TCP target port, or several."""
 
 
 def read_routes(
@@ -23,59 +23,59 @@ def read_routes(
     secrets: Mapping[str, Declared],
     elsewhere: Elsewhere,
 ) -> list[RouteSpec]:
-    """Return the routes, and give each service the ports that they lead to.
+    """Return the routes, and add their target ports to the services.
 
-    `specs` say what runs each service of the file; `secrets` are those of the file; `elsewhere`
-    gives the labels of services that run already.
+    `specs` maps each service of the file to the spec that runs it. `elsewhere` returns the labels
+    of services that are already deployed.
     """
-    asking = [(service, specs[name]) for name, service in services.items()]
+    pairs = [(service, specs[name]) for name, service in services.items()]
     traefik = Traefik(
-        [Labelled(read_labels(service), spec.name, port_of(spec)) for service, spec in asking],
+        [Labelled(read_labels(service), spec.name, port_of(spec)) for service, spec in pairs],
         elsewhere,
     )
-    by_name = {spec.name: (service, spec) for service, spec in asking}
+    by_name = {spec.name: (service, spec) for service, spec in pairs}
     routes: dict[bytes, RouteSpec] = {}
     taken: set[str] = set()
-    asked = [
+    requested = [
         (service, route.name or spec.name, route)
-        for number, (service, spec) in enumerate(asking)
-        for route in (*_own(service, spec), *traefik.routes(number))
+        for number, (service, spec) in enumerate(pairs)
+        for route in (*_extension_routes(service, spec), *traefik.routes(number))
     ]
-    for service, name, route in sorted(asked, key=lambda one: _is_mirror(one[2])):
-        route.name = _free_name(name, taken)
+    for service, name, route in sorted(requested, key=lambda item: _is_mirror(item[2])):
+        route.name = _unique_name(name, taken)
         for backend in route.backends:
             _open_port(*by_name[backend.service], backend.port)
         _find_secret(service, route, secrets)
-        if _joined(service, route, routes):
+        if _merge_route(service, route, routes):
             continue
         if _is_mirror(route):
-            what = "mirrors requests that no service of this file answers"
+            what = "mirrors requests that no service in this file serves"
             service.fault(EXTENSION, what, "the host and path of another service's route")
-        routes[_place(route)] = route
+        routes[_match_key(route)] = route
     traefik.done()
     return list(routes.values())
 
 
 def port_of(spec: ServiceSpec) -> int:
-    """Return the port that a route means which names none."""
+    """Return the default target port for a service's routes."""
     targets = {port.target for port in spec.endpoint.ports if port.protocol == PROTOCOL_TCP}
     return targets.pop() if len(targets) == 1 else PORT
 
 
-def _own(service: Reader, spec: ServiceSpec) -> Iterator[RouteSpec]:
+def _extension_routes(service: Reader, spec: ServiceSpec) -> Iterator[RouteSpec]:
     extension = service.section(EXTENSION)
     if extension is not None and extension.has("ingress"):
         if extension.has("cron"):
-            extension.fault("ingress", "is given for a cron job", remedy="remove it")
+            extension.fault("ingress", "cannot be set on a cron job", remedy="remove it")
         yield from read_ingress(extension, spec.name, port_of(spec))
 
 
 def _is_mirror(route: RouteSpec) -> bool:
-    return any(one.mirror_percent for one in route.backends)
+    return any(item.mirror_percent for item in route.backends)
 
 
-def _free_name(name: str, taken: set[str]) -> str:
-    """Return the name; the second route that would have it is NAME-2."""
+def _unique_name(name: str, taken: set[str]) -> str:
+    """Return a unique name: NAME, then NAME-2 and so on."""
     number = 1
     free = name
     while free in taken:
@@ -85,15 +85,18 @@ def _free_name(name: str, taken: set[str]) -> str:
     return free
 
 
-def _place(route: RouteSpec) -> bytes:
-    """Return the same for routes that want the same requests."""
-    asked = RouteSpec(matches=route.matches, priority=route.priority)
-    return asked.SerializeToString(deterministic=True)
+def _match_key(route: RouteSpec) -> bytes:
+    """Return a key that is equal for routes that match the same requests."""
+    requested = RouteSpec(matches=route.matches, priority=route.priority)
+    return requested.SerializeToString(deterministic=True)
 
 
-def _joined(service: Reader, route: RouteSpec, routes: Mapping[bytes, RouteSpec]) -> bool:
-    """Let two services share the requests that both ask for; refuse it unless they say how."""
-    first = routes.get(_place(route))
+def _merge_route(service: Reader, route: RouteSpec, routes: Mapping[bytes, RouteSpec]) -> bool:
+    """Merge a route into an earlier one with the same matches; return False if there is none.
+
+    Different backends must all have weights, or be mirrors.
+    """
+    first = routes.get(_match_key(route))
     if first is None:
         return False
     if first.backends == route.backends and first.filters == route.filters:
@@ -101,13 +104,13 @@ def _joined(service: Reader, route: RouteSpec, routes: Mapping[bytes, RouteSpec]
             first.tls.MergeFrom(route.tls)
         return True
     backends = [*first.backends, *route.backends]
-    if _is_mirror(route) or all(one.weight for one in backends):
+    if _is_mirror(route) or all(item.weight for item in backends):
         first.backends.extend(route.backends)
         return True
     service.problems.add(
         service.place,
         service.path,
-        f"asks for the same requests as {first.backends[0].service}",
+        f"matches the same requests as {first.backends[0].service}",
         "another host or path",
         "or give both a weight",
     )
@@ -115,7 +118,7 @@ def _joined(service: Reader, route: RouteSpec, routes: Mapping[bytes, RouteSpec]
 
 
 def _find_secret(service: Reader, route: RouteSpec, secrets: Mapping[str, Declared]) -> None:
-    """Let a route name its certificate's secret as the swarm does."""
+    """Replace the name of a route's TLS secret with its swarm-wide name."""
     name = route.tls.secret
     if name and name not in secrets:
         service.fault(EXTENSION, f"secret {name!r} is not in this file", remedy="declare it")
@@ -124,7 +127,7 @@ def _find_secret(service: Reader, route: RouteSpec, secrets: Mapping[str, Declar
 
 
 def _open_port(service: Reader, spec: ServiceSpec, target: int) -> None:
-    """Have the tasks answer where a route leads, without publishing anything."""
+    """Add a route's target port to the service without publishing it."""
     ports = [
         port
         for port in spec.endpoint.ports
@@ -133,5 +136,5 @@ def _open_port(service: Reader, spec: ServiceSpec, target: int) -> None:
     if not ports:
         spec.endpoint.ports.append(PortConfig(target=target, mode=PUBLISH_MODE_ROUTED))
     elif all(port.mode == PUBLISH_MODE_HOST for port in ports):
-        what = f"publishes port {target} in mode host, and a route leads there"
+        what = f"publishes port {target} in mode host, but a route targets it"
         service.fault("ports", what, "mode ingress", "or leave the port out")

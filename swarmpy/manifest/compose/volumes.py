@@ -1,4 +1,4 @@
-"""The file's volumes: what holds their data, and where it is.
+"""Reads the top-level `volumes`: driver, scope and retention.
 
     volumes:
       data:
@@ -7,7 +7,7 @@
         labels: {backup: daily}
         x-swarmpy: {scope: slot, retain: {when_deleted: delete, when_scaled: retain}}
 
-`retain: true` and `retain: false` say the same of both.
+`retain: true` and `retain: false` set both retention policies.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ RETENTIONS = {"retain": VOLUME_RETENTION_RETAIN, "delete": VOLUME_RETENTION_DELE
 
 
 def read_volumes(file: Reader, context: Context) -> tuple[dict[str, str], list[VolumeSpec]]:
-    """Return the file's volume names -> the names in the swarm, and those that the stack has."""
+    """Return each volume's swarm-wide name by its name in the file, and the stack's own specs."""
     names: dict[str, str] = {}
     specs: list[VolumeSpec] = []
     for name, volume in file.sections("volumes"):
-        is_external, given = read_external(volume)
-        stored = given or (name if is_external else context.stored_name(name))
+        is_external, explicit_name = read_external(volume)
+        stored = explicit_name or (name if is_external else context.stored_name(name))
         names[name] = stored
         if is_external:
             _refuse_settings(volume)
@@ -70,13 +70,13 @@ def _read_retention(extension: Reader, spec: VolumeSpec) -> None:
     if value is None:
         return
     if spec.scope != VOLUME_SCOPE_SLOT:
-        remedy = "remove it: only volumes of scope slot go with their task"
-        extension.fault("retain", f"is given, and the scope is {_word(spec)}", remedy=remedy)
+        remedy = "remove it: only volumes of scope slot are deleted with their task"
+        extension.fault("retain", f"cannot be used with scope {_scope_name(spec)}", remedy=remedy)
     if isinstance(value, Scalar):
-        keeps = as_boolean(value.text)
-        if keeps is None:
+        retains = as_boolean(value.text)
+        if retains is None:
             extension.fault("retain", f"found {value.text!r}", "true, false or a mapping")
-        elif not keeps:
+        elif not retains:
             spec.when_deleted = spec.when_scaled = VOLUME_RETENTION_DELETE
         return
     section = extension.section("retain")
@@ -86,12 +86,12 @@ def _read_retention(extension: Reader, spec: VolumeSpec) -> None:
         section.done()
 
 
-def _word(spec: VolumeSpec) -> str:
-    return next(word for word, scope in SCOPES.items() if scope == spec.scope)
+def _scope_name(spec: VolumeSpec) -> str:
+    return next(name for name, scope in SCOPES.items() if scope == spec.scope)
 
 
 def _refuse_settings(volume: Reader) -> None:
-    """Record what an external volume cannot be given here: it is as it was made."""
+    """Report settings on an external volume, which the stack cannot change."""
     for key in ("driver", "driver_opts", "labels", EXTENSION):
         if volume.has(key):
-            volume.fault(key, "is given for an external volume", remedy="remove it")
+            volume.fault(key, "cannot be set on an external volume", remedy="remove it")

@@ -1,1 +1,1 @@
-"""Writes Compose files: the way back from a stack."""
+"""Exports a StackSpec as a Compose file."""

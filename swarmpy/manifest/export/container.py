@@ -1,4 +1,4 @@
-"""A container's spec as a Compose file says it."""
+"""Exports a ContainerSpec as Compose keys."""
 
 from __future__ import annotations
 
@@ -22,17 +22,15 @@ from swarmpy.pb.types_pb2 import (
 )
 
 Short = Callable[[str], str]
-"""From a name in the swarm to the one in the file."""
+"""Converts a swarm-wide name to the name in the file."""
 
 
 def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
-    """Return the keys of a container, and the fields that have none. Its own extension is under
-    `x-swarmpy`.
-    """
+    """Return a container's Compose keys, `x-swarmpy` included, and the fields that have no key."""
     rest = copy_of(spec)
     name = take(rest, "name")
     policy = take(rest, "pull_policy")
-    found = said(
+    keys = said(
         {
             "image": take(rest, "image"),
             "entrypoint": take(rest, "command"),
@@ -42,21 +40,21 @@ def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any]
             "user": take(rest, "user"),
             "hostname": take(rest, "hostname"),
             "labels": take(rest, "labels"),
-            "volumes": [_mount(one, short) for one in take(rest, "mounts")],
-            "configs": [_file(one, short) for one in take(rest, "configs")],
-            "secrets": [_file(one, short) for one in take(rest, "secrets")],
+            "volumes": [_mount(item, short) for item in take(rest, "mounts")],
+            "configs": [_file(item, short) for item in take(rest, "configs")],
+            "secrets": [_file(item, short) for item in take(rest, "secrets")],
             "healthcheck": _health_check(take(rest, "health_check")),
             "pull_policy": ""
             if policy == PULL_POLICY_IF_NOT_PRESENT
             else word(PULL_POLICIES, policy),
             "devices": take(rest, "devices"),
-            "gpus": [_request(one) for one in take(rest, "device_requests")],
+            "gpus": [_request(item) for item in take(rest, "device_requests")],
             "stop_signal": take(rest, "stop_signal"),
             "stop_grace_period": duration(take(rest, "stop_grace_s")),
             "logging": said(
                 {"driver": take(rest, "log_driver"), "options": take(rest, "log_options")}
             ),
-            **{key: take(rest, key) for key in SAME},
+            **{key: take(rest, key) for key in SAME_NAME},
             **_host(take(rest, "host")),
             **_dns(take(rest, "dns")),
             "x-swarmpy": _extension(rest, short),
@@ -64,8 +62,8 @@ def written_container(spec: ContainerSpec, short: Short) -> tuple[dict[str, Any]
     )
     for flag, key, empty in EXPLICITLY_EMPTY:
         if take(rest, flag):
-            found.setdefault(key, copy(empty))
-    return found, left(rest, name)
+            keys.setdefault(key, copy(empty))
+    return keys, left(rest, name)
 
 
 EXPLICITLY_EMPTY: tuple[tuple[str, str, object], ...] = (
@@ -74,8 +72,8 @@ EXPLICITLY_EMPTY: tuple[tuple[str, str, object], ...] = (
     ("no_stop_grace", "stop_grace_period", "0s"),
 )
 """Each flag that distinguishes empty from unset, with the Compose key and value that set it."""
-SAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "extra_hosts")
-"""Fields that are called as the keys are."""
+SAME_NAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "extra_hosts")
+"""Fields that have the same name as their Compose key."""
 
 
 def _mount(mount: Mount, short: Short) -> dict[str, Any]:
@@ -148,7 +146,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
         "privileged": host.privileged,
         "security_opt": list(host.security_options),
         "sysctls": dict(host.sysctls),
-        "ulimits": {one.name: {"soft": one.soft, "hard": one.hard} for one in host.ulimits},
+        "ulimits": {item.name: {"soft": item.soft, "hard": item.hard} for item in host.ulimits},
         "group_add": list(host.groups),
         "ipc": host.ipc,
         "pid": host.pid,
@@ -174,7 +172,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
         "blkio_config": said(
             {
                 "weight": io.weight,
-                "weight_device": [{"path": one.path, "weight": one.rate} for one in io.weights],
+                "weight_device": [{"path": item.path, "weight": item.rate} for item in io.weights],
                 "device_read_bps": _rates(io.read_bytes),
                 "device_write_bps": _rates(io.write_bytes),
                 "device_read_iops": _rates(io.read_operations),
@@ -185,7 +183,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
 
 
 def _rates(rates: Iterable[Any]) -> list[dict[str, Any]]:
-    return [{"path": one.path, "rate": one.rate} for one in rates]
+    return [{"path": item.path, "rate": item.rate} for item in rates]
 
 
 def _dns(dns: Any) -> dict[str, Any]:
@@ -198,7 +196,7 @@ def _dns(dns: Any) -> dict[str, Any]:
     }
 
 
-# --- what stands under x-swarmpy
+# --- the x-swarmpy section
 
 
 def _extension(rest: ContainerSpec, short: Short) -> dict[str, Any]:
@@ -206,7 +204,7 @@ def _extension(rest: ContainerSpec, short: Short) -> dict[str, Any]:
         kind: _probe(take(rest, f"{kind}_probe")) for kind in ("startup", "readiness", "liveness")
     }
     hooks = {kind: _hook(take(rest, kind)) for kind in ("post_start", "pre_stop")}
-    sources = [_source(one, short) for one in take(rest, "environment_from")]
+    sources = [_source(item, short) for item in take(rest, "environment_from")]
     return said({"probes": said(probes), "hooks": said(hooks), "environment_from": sources})
 
 
@@ -239,18 +237,18 @@ def _probe(probe: Probe | None) -> dict[str, Any]:
     return {**_action(probe), **said({**times, **counts})}
 
 
-def _action(of: Probe | Hook) -> dict[str, Any]:
-    match of.WhichOneof("action"):
+def _action(owner: Probe | Hook) -> dict[str, Any]:
+    match owner.WhichOneof("action"):
         case "exec":
-            return {"exec": list(of.exec.command)}
+            return {"exec": list(owner.exec.command)}
         case "http_get":
-            return {"http": _http(of.http_get)}
+            return {"http": _http(owner.http_get)}
         case "tcp_socket":
-            assert isinstance(of, Probe)
-            return {"tcp": of.tcp_socket.port}
+            assert isinstance(owner, Probe)
+            return {"tcp": owner.tcp_socket.port}
         case _:
-            assert isinstance(of, Probe)
-            return {"grpc": said({"port": of.grpc.port, "service": of.grpc.service})}
+            assert isinstance(owner, Probe)
+            return {"grpc": said({"port": owner.grpc.port, "service": owner.grpc.service})}
 
 
 def _http(action: HttpAction) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Routes as `x-swarmpy.ingress` of the services that they lead to."""
+"""Exports routes as `x-swarmpy.ingress` of their backend services."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from swarmpy.pb.specs_pb2 import StackSpec
 
 
 def write_routes(stack: StackSpec, services: dict[str, Any], short: Short) -> list[str]:
-    """Add the routes of a stack to its services; return what of them has no words."""
+    """Add a stack's routes to its exported services, and return what could not be exported."""
     missing: list[str] = []
-    labelled = {short(one.name): dict(one.labels) for one in stack.services}
-    for one in stack.services:
-        labelled[short(one.name)].update(one.task.containers[0].labels)
+    labelled = {short(entry.name): dict(entry.labels) for entry in stack.services}
+    for entry in stack.services:
+        labelled[short(entry.name)].update(entry.task.containers[0].labels)
     for route in stack.routes:
         names = [short(backend.service) for backend in route.backends]
-        if any(_is_said_by(labelled.get(name, {}), short(route.name)) for name in names):
+        if any(_is_defined_by_labels(labelled.get(name, {}), short(route.name)) for name in names):
             continue
         if len(route.matches) != 1 or route.matches[0].unless or not set(names) <= services.keys():
             missing.append(f"routes[{route.name}]")
             continue
-        item, unsaid = _item(route, short)
-        missing += [f"routes[{route.name}].{field}" for field in unsaid]
+        item, unsupported = _item(route, short)
+        missing += [f"routes[{route.name}].{field}" for field in unsupported]
         for name, backend in zip(names, route.backends, strict=True):
             share = {"weight": backend.weight, "mirror": backend.mirror_percent}
             own = {**item, **said({"port": backend.port, **share})}
@@ -35,8 +35,8 @@ def write_routes(stack: StackSpec, services: dict[str, Any], short: Short) -> li
     return missing
 
 
-def _is_said_by(labels: Mapping[str, str], name: str) -> bool:
-    """Say whether labels that speak to Traefik ask for the route: they are written anyway."""
+def _is_defined_by_labels(labels: Mapping[str, str], name: str) -> bool:
+    """Return whether Traefik labels define the route. The labels are exported anyway."""
     return any(key.lower().startswith(f"{ROUTERS}{name}.".lower()) for key in labels)
 
 
@@ -45,7 +45,7 @@ def _item(route: RouteSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
     for field in ("name", "backends"):
         rest.ClearField(field)
     (match,) = take(rest, "matches")
-    filters, unsaid = _filters(take(rest, "filters"))
+    filters, unsupported = _filters(take(rest, "filters"))
     found = {
         **_match(match),
         "priority": take(rest, "priority"),
@@ -53,7 +53,7 @@ def _item(route: RouteSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
         "tls": _tls(take(rest, "tls"), short),
         **_policy(take(rest, "policy") or BackendPolicy()),
     }
-    return said(found), unsaid + [one.removeprefix(".") for one in left(rest, "")]
+    return said(found), unsupported + [entry.removeprefix(".") for entry in left(rest, "")]
 
 
 def _match(match: HttpMatch) -> dict[str, Any]:
@@ -62,7 +62,7 @@ def _match(match: HttpMatch) -> dict[str, Any]:
         "path": match.path,
         "path_match": word(PATHS, match.path_match) if match.path_match else "",
         "method": list(match.methods),
-        "header": {one.name: one.value for one in match.headers},
+        "header": {entry.name: entry.value for entry in match.headers},
         "client": list(match.clients),
         "scheme": match.scheme,
     }
@@ -70,23 +70,23 @@ def _match(match: HttpMatch) -> dict[str, Any]:
 
 def _filters(filters: Sequence[HttpFilter]) -> tuple[dict[str, Any], list[str]]:
     found: dict[str, Any] = {}
-    unsaid = []
-    for one in filters:
-        match one.WhichOneof("filter"):
+    unsupported = []
+    for entry in filters:
+        match entry.WhichOneof("filter"):
             case "ip_allow_list":
-                found["allow"] = list(one.ip_allow_list.ranges)
+                found["allow"] = list(entry.ip_allow_list.ranges)
             case "rate_limit":
-                found["rate_limit"] = _rate(one.rate_limit)
+                found["rate_limit"] = _rate(entry.rate_limit)
             case "basic_auth":
-                found["basic_auth"] = list(one.basic_auth.users)
+                found["basic_auth"] = list(entry.basic_auth.users)
             case "strip_prefix" | "replace_prefix" | "add_prefix" as kind:
-                found[kind] = getattr(one, kind)
+                found[kind] = getattr(entry, kind)
             case "headers":
-                found["request_headers"] = dict(one.headers.request)
-                found["response_headers"] = dict(one.headers.response)
+                found["request_headers"] = dict(entry.headers.request)
+                found["response_headers"] = dict(entry.headers.response)
             case kind:
-                unsaid.append(f"filters.{kind}")
-    return found, unsaid
+                unsupported.append(f"filters.{kind}")
+    return found, unsupported
 
 
 def _rate(limit: RateLimit) -> dict[str, Any]:
@@ -98,8 +98,8 @@ def _tls(tls: RouteTls | None, short: Short) -> dict[str, Any]:
     if tls is None:
         return {}
     source = tls.WhichOneof("certificate")
-    where = {"secret": short(tls.secret)} if source == "secret" else {"from": source}
-    return {**where, "redirect": tls.redirect, **said({"hsts": duration(tls.hsts_s)})}
+    certificate = {"secret": short(tls.secret)} if source == "secret" else {"from": source}
+    return {**certificate, "redirect": tls.redirect, **said({"hsts": duration(tls.hsts_s)})}
 
 
 def _policy(policy: BackendPolicy) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""A service's spec as a Compose file says it."""
+"""Exports a service or a cron job as a Compose service."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.manifest.compose.service.cron import POLICIES
-from swarmpy.manifest.compose.service.dependencies import CONDITIONS as WAITS
+from swarmpy.manifest.compose.service.dependencies import CONDITIONS as DEPENDENCY_CONDITIONS
 from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
 from swarmpy.manifest.compose.service.extension import OPERATORS
 from swarmpy.manifest.compose.service.pods import RESTARTS
@@ -30,13 +30,13 @@ from swarmpy.pb.types_pb2 import PortConfig, Resources, RestartPolicy, UpdateCon
 
 
 def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
-    """Return the keys of a service, and the fields that have none."""
+    """Return a service's Compose keys, and the fields that have no key."""
     rest = copy_of(spec)
     name, task, endpoint = short(take(rest, "name")), take(rest, "task"), take(rest, "endpoint")
     task = task or TaskSpec()
     main, *others = take(task, "containers")
-    found, missing = written_container(main, short)
-    extension = found.pop("x-swarmpy", {})
+    keys, missing = written_container(main, short)
+    extension = keys.pop("x-swarmpy", {})
     mode, replicas = _mode(rest, extension)
     placement = take(task, "placement") or Placement()
     deploy = {
@@ -56,30 +56,35 @@ def written_service(spec: ServiceSpec, short: Short) -> tuple[dict[str, Any], li
             }
         ),
     }
-    platforms = [f"{one.os}/{one.architecture}" for one in take(placement, "platforms")]
+    platforms = [f"{item.os}/{item.architecture}" for item in take(placement, "platforms")]
     _pod(task, others, extension, short, missing)
-    _care(rest, task, extension)
-    waits = {
-        one.service: {"condition": word(WAITS, one.condition)} for one in take(rest, "depends_on")
+    _policies(rest, task, extension)
+    dependencies = {
+        item.service: {"condition": word(DEPENDENCY_CONDITIONS, item.condition)}
+        for item in take(rest, "depends_on")
     }
-    extension["depends_on"] = {name: one for name, one in waits.items() if short(name) == name}
+    extension["depends_on"] = {
+        name: item for name, item in dependencies.items() if short(name) == name
+    }
     extension["placement"] = _placement(placement, short)
-    found |= said(
+    keys |= said(
         {
-            "ports": [_port(one) for one in (endpoint.ports if endpoint else ())],
+            "ports": [_port(item) for item in (endpoint.ports if endpoint else ())],
             "networks": _networks(take(task, "networks"), short),
-            "depends_on": {short(name): one for name, one in waits.items() if short(name) != name},
+            "depends_on": {
+                short(name): item for name, item in dependencies.items() if short(name) != name
+            },
             "platform": platforms[0] if len(platforms) == 1 else "",
-            "deploy": {key: one for key, one in deploy.items() if one or key == "replicas"},
+            "deploy": {key: item for key, item in deploy.items() if item or key == "replicas"},
             "x-swarmpy": said(extension),
         }
     )
-    return found, [*missing, *left(rest, name), *left(task, f"{name}.task")]
+    return keys, [*missing, *left(rest, name), *left(task, f"{name}.task")]
 
 
 def written_cron_job(spec: CronJobSpec, short: Short) -> tuple[dict[str, Any], list[str]]:
-    """Return the keys of the service that a cron job is."""
-    found, missing = written_service(spec.job, short)
+    """Return a cron job as a Compose service, and the fields that have no key."""
+    keys, missing = written_service(spec.job, short)
     cron: dict[str, Any] = said(
         {
             "schedule": spec.schedule,
@@ -92,12 +97,12 @@ def written_cron_job(spec: CronJobSpec, short: Short) -> tuple[dict[str, Any], l
     for field in ("successful_history", "failed_history"):
         if spec.HasField(field):
             cron[field] = getattr(spec, field)
-    found["x-swarmpy"] = {**found.get("x-swarmpy", {}), "cron": cron}
-    return found, missing
+    keys["x-swarmpy"] = {**keys.get("x-swarmpy", {}), "cron": cron}
+    return keys, missing
 
 
 def _mode(rest: ServiceSpec, extension: dict[str, Any]) -> tuple[str, int | None]:
-    """Return `deploy.mode`, and how many tasks it says."""
+    """Return `deploy.mode` and `deploy.replicas`."""
     mode = rest.WhichOneof("mode") or "replicated"
     value = take(rest, mode)
     match mode:
@@ -124,22 +129,22 @@ def _resources(
 ) -> dict[str, Any]:
     if reservations is not None:
         extension["reserve_disk"] = size(reservations.disk_bytes)
-    return said({"limits": _bounds(limits), "reservations": _bounds(reservations)})
+    return said({"limits": _resource_keys(limits), "reservations": _resource_keys(reservations)})
 
 
-def _bounds(of: Resources | None) -> dict[str, Any]:
-    if of is None:
+def _resource_keys(source: Resources | None) -> dict[str, Any]:
+    if source is None:
         return {}
     generic = [
         {"discrete_resource_spec": {"kind": kind, "value": value}}
-        for kind, value in sorted(of.generic.items())
+        for kind, value in sorted(source.generic.items())
     ]
-    cpus = f"{of.nano_cpus / 1e9:.9f}".rstrip("0").rstrip(".") if of.nano_cpus else ""
+    cpus = f"{source.nano_cpus / 1e9:.9f}".rstrip("0").rstrip(".") if source.nano_cpus else ""
     return said(
         {
             "cpus": cpus,
-            "memory": size(of.memory_bytes),
-            "pids": of.pids,
+            "memory": size(source.memory_bytes),
+            "pids": source.pids,
             "generic_resources": generic,
         }
     )
@@ -162,7 +167,7 @@ def _update(config: UpdateConfig | None, extension: dict[str, Any]) -> dict[str,
     if config is None:
         return {}
     budgets = {"max_surge": config.max_surge, "max_unavailable": config.max_unavailable}
-    given = {key: budget(one) for key, one in budgets.items() if one.HasField("budget")}
+    given = {key: budget(item) for key, item in budgets.items() if item.HasField("budget")}
     if given:
         extension["update"] = given
     if config.progress_deadline_s:
@@ -195,7 +200,9 @@ def _port(port: PortConfig) -> dict[str, Any]:
 
 
 def _networks(attachments: Iterable[NetworkAttachment], short: Short) -> dict[str, Any]:
-    return {short(one.network): said({"aliases": list(one.aliases)}) or None for one in attachments}
+    return {
+        short(item.network): said({"aliases": list(item.aliases)}) or None for item in attachments
+    }
 
 
 def _pod(
@@ -210,13 +217,13 @@ def _pod(
         ("init_containers", take(task, "init_containers")),
     ):
         section: dict[str, Any] = {}
-        for one in containers:
-            bounds = {kind: _bounds(take(one, kind)) for kind in ("limits", "reservations")}
-            found, unsaid = written_container(one, short)
-            inner = found.pop("x-swarmpy", {})
+        for item in containers:
+            bounds = {kind: _resource_keys(take(item, kind)) for kind in ("limits", "reservations")}
+            keys, unsaid = written_container(item, short)
+            inner = keys.pop("x-swarmpy", {})
             sources = {"environment_from": inner.pop("environment_from", None)}
-            section[one.name] = said(
-                {**found, **inner, "resources": said(bounds), "x-swarmpy": said(sources)}
+            section[item.name] = said(
+                {**keys, **inner, "resources": said(bounds), "x-swarmpy": said(sources)}
             )
             missing.extend(unsaid)
         extension[key] = section
@@ -224,9 +231,9 @@ def _pod(
     extension["container_restart"] = word(RESTARTS, restart) if restart else ""
 
 
-def _care(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> None:
-    """Fill in scaling, jobs' limits, importance, and what is remembered."""
-    scale, job, disruption = (take(rest, one) for one in ("autoscale", "job", "disruption"))
+def _policies(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> None:
+    """Export autoscaling, job limits, priority, the disruption budget and the history limit."""
+    scale, job, disruption = (take(rest, item) for item in ("autoscale", "job", "disruption"))
     if scale is not None:
         extension["autoscale"] = {
             "min": scale.min_replicas,
@@ -252,7 +259,7 @@ def _care(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> None:
 
 
 def _set(message: Any, fields: Mapping[str, str]) -> dict[str, Any]:
-    """Return the fields that are set, also those that are 0; times have their unit."""
+    """Return the fields that are set, even to 0. Durations get their unit."""
     return {
         key: (duration(getattr(message, field)) or "0")
         if field.endswith("_s")
@@ -263,36 +270,36 @@ def _set(message: Any, fields: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _placement(placement: Placement, short: Short) -> dict[str, Any]:
-    def near(one: Any) -> dict[str, Any]:
-        name = short(one.service) if one.service else ""
-        labels, key = dict(one.labels), one.topology_key
-        found = {"service": name, "labels": labels, "key": key, "weight": one.weight}
-        return said({**found, "external": bool(name) and name == one.service})
+    def near(item: Any) -> dict[str, Any]:
+        name = short(item.service) if item.service else ""
+        labels, key = dict(item.labels), item.topology_key
+        keys = {"service": name, "labels": labels, "key": key, "weight": item.weight}
+        return said({**keys, "external": bool(name) and name == item.service})
 
-    def tolerated(one: Any) -> dict[str, Any]:
-        effect = word(EFFECTS, one.effect) if one.effect else ""
-        found = {"key": one.key, "operator": word(OPERATORS, one.operator), "value": one.value}
-        return {**said({**found, "effect": effect}), **_set(one, {"stay": "stay_s"})}
+    def tolerated(item: Any) -> dict[str, Any]:
+        effect = word(EFFECTS, item.effect) if item.effect else ""
+        keys = {"key": item.key, "operator": word(OPERATORS, item.operator), "value": item.value}
+        return {**said({**keys, "effect": effect}), **_set(item, {"stay": "stay_s"})}
 
     return said(
         {
             "strategy": word(STRATEGIES, placement.strategy) if placement.strategy else "",
             "prefer": [
-                {"constraint": one.constraint, "weight": one.weight}
-                for one in placement.preferences
+                {"constraint": item.constraint, "weight": item.weight}
+                for item in placement.preferences
             ],
-            "tolerations": [tolerated(one) for one in placement.tolerations],
-            "affinity": [near(one) for one in placement.affinity],
-            "anti_affinity": [near(one) for one in placement.anti_affinity],
+            "tolerations": [tolerated(item) for item in placement.tolerations],
+            "affinity": [near(item) for item in placement.affinity],
+            "anti_affinity": [near(item) for item in placement.anti_affinity],
             "topology_spread": [
                 said(
                     {
-                        "key": one.topology_key,
-                        "max_skew": one.max_skew,
-                        "schedule_anyway": one.schedule_anyway,
+                        "key": item.topology_key,
+                        "max_skew": item.max_skew,
+                        "schedule_anyway": item.schedule_anyway,
                     }
                 )
-                for one in placement.topology_spread
+                for item in placement.topology_spread
             ],
         }
     )

@@ -1,6 +1,6 @@
-"""A stack as a Compose file: what `swarmpy stack export` prints.
+"""Exports a stack as a Compose file, for `swarmpy stack export`.
 
-Names are those of a file again: `shop_web` is `web`, and what is not the stack's own is external.
+Names lose their stack prefix (`shop_web` becomes `web`), and other stacks' objects become external.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec,
 
 
 def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
-    """Return the text of a Compose file, and what of the stack it cannot say.
+    """Return the text of a Compose file, and the fields of the stack that it cannot express.
 
-    What secrets hold is never in it: each names a file of its name to be filled.
+    Secret data is never exported: each secret refers to a file of the same name.
     """
     prefix = f"{stack.name}_"
 
@@ -32,27 +32,27 @@ def written_stack(stack: StackSpec) -> tuple[str, list[str]]:
 
     services: dict[str, Any] = {}
     missing: list[str] = [
-        f"{field.name}" for field, _ in stack.ListFields() if field.name in UNWRITTEN
+        f"{field.name}" for field, _ in stack.ListFields() if field.name in NOT_EXPORTED
     ]
     for service in stack.services:
-        services[short(service.name)], unsaid = written_service(service, short)
-        missing += unsaid
+        services[short(service.name)], unsupported = written_service(service, short)
+        missing += unsupported
     for cron_job in stack.cron_jobs:
-        services[short(cron_job.name)], unsaid = written_cron_job(cron_job, short)
-        missing += unsaid
+        services[short(cron_job.name)], unsupported = written_cron_job(cron_job, short)
+        missing += unsupported
     missing += write_routes(stack, services, short)
     own = {
-        "networks": {short(one.name): _network(one) for one in stack.networks},
-        "volumes": {short(one.name): _volume(one) for one in stack.volumes},
-        "configs": {short(one.name): _config(one) for one in stack.configs},
-        "secrets": {short(one.name): _secret(one, short(one.name)) for one in stack.secrets},
+        "networks": {short(item.name): _network(item) for item in stack.networks},
+        "volumes": {short(item.name): _volume(item) for item in stack.volumes},
+        "configs": {short(item.name): _config(item) for item in stack.configs},
+        "secrets": {short(item.name): _secret(item, short(item.name)) for item in stack.secrets},
     }
-    for section, names in _referred(services).items():
+    for section, names in _referenced_names(services).items():
         for name in sorted(names - own[section].keys()):
             own[section][name] = {"external": True}
-    whole = {"name": stack.name, "services": services, **said(own)}
+    document = {"name": stack.name, "services": services, **said(own)}
     text = yaml.dump(
-        _escaped(whole), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100
+        _escaped(document), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100
     )
     return text, missing
 
@@ -69,7 +69,7 @@ def _represent_string(dumper: _Dumper, text: str) -> yaml.ScalarNode:
 _Dumper.add_representer(str, _represent_string)
 
 
-UNWRITTEN = (
+NOT_EXPORTED = (
     "load_balancers",
     "network_policies",
     "accounts",
@@ -79,7 +79,7 @@ UNWRITTEN = (
 )
 
 
-def _referred(services: dict[str, Any]) -> dict[str, set[str]]:
+def _referenced_names(services: dict[str, Any]) -> dict[str, set[str]]:
     """Return the names that services refer to, by section."""
     found: dict[str, set[str]] = {
         key: set() for key in ("networks", "volumes", "configs", "secrets")
@@ -90,7 +90,7 @@ def _referred(services: dict[str, Any]) -> dict[str, set[str]]:
             if mount["type"] == "volume" and mount.get("source"):
                 found["volumes"].add(mount["source"])
         for section in ("configs", "secrets"):
-            found[section].update(one["source"] for one in service.get(section, ()))
+            found[section].update(item["source"] for item in service.get(section, ()))
     return found
 
 
@@ -98,12 +98,12 @@ def _network(network: NetworkSpec) -> dict[str, Any]:
     options: dict[str, Any] = {MTU_OPTION: network.mtu_bytes} if network.mtu_bytes else {}
     if network.HasField("encrypted"):
         options["encrypted"] = str(network.encrypted).lower()
-    subnets = [{"subnet": one} for one in (network.subnet, network.ipv6_subnet) if one]
-    is_of_node = network.driver == BRIDGE
+    subnets = [{"subnet": item} for item in (network.subnet, network.ipv6_subnet) if item]
+    is_node_scoped = network.driver == BRIDGE
     return said(
         {
-            "driver": "" if is_of_node else network.driver,
-            "x-swarmpy": {"scope": "node"} if is_of_node else {},
+            "driver": "" if is_node_scoped else network.driver,
+            "x-swarmpy": {"scope": "node"} if is_node_scoped else {},
             "driver_opts": options,
             "internal": network.internal,
             "attachable": network.attachable,
@@ -146,9 +146,9 @@ def _labelled(file: ConfigSpec | SecretSpec) -> dict[str, Any]:
 
 
 def _escaped(value: Any) -> Any:
-    """Return the values with each dollar sign doubled: nothing in them is a variable any more."""
+    """Double every dollar sign in the values, so that they are not interpolated again."""
     if isinstance(value, str):
         return value.replace("$", "$$")
     if isinstance(value, dict):
-        return {key: _escaped(one) for key, one in value.items()}
-    return [_escaped(one) for one in value] if isinstance(value, Iterable) else value
+        return {key: _escaped(item) for key, item in value.items()}
+    return [_escaped(item) for item in value] if isinstance(value, Iterable) else value

@@ -1,7 +1,7 @@
-"""How values of specs are written in a Compose file: the way back from the readers.
+"""Helpers that format spec values for a Compose file.
 
-Whoever writes a field takes it out of a copy of the spec; what is left then has no words in
-Compose, and people are told so.
+Exporters take each field out of a copy of the spec. The fields that remain have no Compose key and
+are reported to the user.
 """
 
 from __future__ import annotations
@@ -25,52 +25,52 @@ def copy_of(message: M) -> M:
 
 
 def take(message: Message, field: str) -> Any:
-    """Return what a field holds, as a value of its own, and take it out; None where it is unset."""
-    described = message.DESCRIPTOR.fields_by_name[field]
+    """Clear a field and return a copy of its value; None for an unset field with presence."""
+    descriptor = message.DESCRIPTOR.fields_by_name[field]
     value = getattr(message, field)
-    if described.is_repeated:
+    if descriptor.is_repeated:
         is_map = isinstance(value, Mapping)
-        value = dict(sorted(value.items())) if is_map else [_own(item) for item in value]
-    elif described.has_presence:
-        value = _own(value) if message.HasField(field) else None
+        value = dict(sorted(value.items())) if is_map else [_detached(item) for item in value]
+    elif descriptor.has_presence:
+        value = _detached(value) if message.HasField(field) else None
     message.ClearField(field)
     return value
 
 
-def _own(value: Any) -> Any:
+def _detached(value: Any) -> Any:
     return copy_of(value) if isinstance(value, Message) else value
 
 
 def left(message: Message, path: str) -> list[str]:
-    """Return the fields that nobody took."""
+    """Return the paths of the fields that are still set."""
     return [f"{path}.{field.name}" for field, _ in message.ListFields()]
 
 
 def said(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return only what says something: no empty text, list or mapping, no zero, no None."""
+    """Drop the empty values: None, False, zero, and empty strings, lists and mappings."""
     return {key: value for key, value in values.items() if value}
 
 
 def word(choices: Mapping[str, Any], value: Any) -> str:
-    """Return the first word that a reader takes for `value`."""
-    return next((text for text, meant in choices.items() if meant == value), "")
+    """Return the first keyword that maps to `value`, or an empty string."""
+    return next((text for text, choice in choices.items() if choice == value), "")
 
 
 def duration(seconds: float | None) -> str:
-    """Return "90s"; "" for none and for 0."""
+    """Format seconds as "90s"; "" for None and 0."""
     return f"{Decimal(repr(seconds)).normalize():f}s" if seconds else ""
 
 
 def size(number: int) -> str:
-    """Return bytes as "64m" where they are whole, else as they are; "" for 0."""
+    """Format bytes in the largest unit that divides them, such as "64m"; "" for 0."""
     for power, unit in ((30, "g"), (20, "m"), (10, "k")):
         if number and number % (1 << power) == 0:
             return f"{number >> power}{unit}"
     return f"{number}b" if number else ""
 
 
-def budget(of: Budget | None) -> str:
-    """Return "3" or "25%"; "" for none."""
-    if of is None:
+def budget(value: Budget | None) -> str:
+    """Format a budget as "3" or "25%"; "" for None."""
+    if value is None:
         return ""
-    return str(of.count) if of.HasField("count") else f"{round(of.ratio * 100)}%"
+    return str(value.count) if value.HasField("count") else f"{round(value.ratio * 100)}%"

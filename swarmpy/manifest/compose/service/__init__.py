@@ -1,0 +1,1 @@
+"""Reads the keys of one Compose service."""

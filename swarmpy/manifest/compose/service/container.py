@@ -1,9 +1,4 @@
-"""What a service says of its container. Further ones of a pod are written in the same words.
-
-Variables and labels of a container: written there, and in files that it names.
-
-A command: a list of words, or a line that is split as a shell does.
-"""
+"""Reads the container-level keys of a service. A pod's other containers use the same keys."""
 
 from __future__ import annotations
 
@@ -61,13 +56,13 @@ PULL_POLICIES = {
     "if_not_present": PULL_POLICY_IF_NOT_PRESENT,
     "build": PULL_POLICY_IF_NOT_PRESENT,
 }
-REFRESHED = ("refresh", "daily", "weekly", "every_")
-"""Policies that ask now and then; here each new task does."""
+PERIODIC_PULL_POLICIES = ("refresh", "daily", "weekly", "every_")
+"""Prefixes of the periodic pull policies. They are treated as `always`: each new task pulls."""
 
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What the rest of the file declares: its names -> the swarm's."""
+    """The objects that the file declares, by their names in the file."""
 
     services: Mapping[str, str]
     active_services: Collection[str]
@@ -79,12 +74,12 @@ class Surroundings:
 
 
 def read_container(
-    name: str, service: Reader, around: Surroundings, context: Context
+    name: str, service: Reader, declarations: Surroundings, context: Context
 ) -> ContainerSpec:
-    """Return the container that a service, or a part of its pod, describes."""
+    """Return the spec of a service's main container, or of another container of its pod."""
     container = ContainerSpec(
         name=name,
-        image=read_build(name, service, around.secrets, context)
+        image=read_build(name, service, declarations.secrets, context)
         if service.has("build")
         else service.text("image"),
         command=read_argv(service, "entrypoint"),
@@ -94,11 +89,11 @@ def read_container(
         user=service.text("user"),
         hostname=service.text("hostname"),
         labels=read_labels(service, context),
-        mounts=read_mounts(service, around.volumes, context),
-        configs=read_references(service, "configs", around.configs),
-        secrets=read_references(service, "secrets", around.secrets),
+        mounts=read_mounts(service, declarations.volumes, context),
+        configs=read_references(service, "configs", declarations.configs),
+        secrets=read_references(service, "secrets", declarations.secrets),
         pull_policy=_pull_policy(service),
-        environment_from=read_sources(service, around.configs, around.secrets),
+        environment_from=read_sources(service, declarations.configs, declarations.secrets),
         devices=read_devices(service),
         device_requests=read_device_requests(service),
         stop_signal=_stop_signal(service),
@@ -130,7 +125,7 @@ def read_container(
 
 def _pull_policy(service: Reader) -> PullPolicy.ValueType:
     service.text("pull_refresh_after")
-    if service.text("pull_policy").startswith(REFRESHED):
+    if service.text("pull_policy").startswith(PERIODIC_PULL_POLICIES):
         return PULL_POLICY_ALWAYS
     return service.choice("pull_policy", PULL_POLICIES, PULL_POLICY_IF_NOT_PRESENT)
 
@@ -154,7 +149,7 @@ def _health_check(health: Reader) -> HealthCheck:
     if health.boolean("disable") or test[:1] == ["NONE"]:
         test = ["NONE"]
     elif test and test[0] not in {"CMD", "CMD-SHELL", "NONE"}:
-        health.fault("test", "begins with neither CMD nor CMD-SHELL", "[CMD, word, ...] or a line")
+        health.fault("test", "does not start with CMD or CMD-SHELL", "[CMD, ARG, ...] or a string")
     check = HealthCheck(
         test=test,
         interval_s=health.duration_s("interval"),

@@ -1,12 +1,12 @@
-"""Cron jobs: services that run when a schedule says so. It is written in one of these places.
+"""Reads services that run on a schedule. The schedule can be set in one of these places:
 
-x-cron: "30 3 * * *"
-x-cron: {schedule: "30 3 * * *", time_zone: Europe/Berlin, concurrency: forbid}
-x-swarmpy: {cron: ...}                 (both forms)
-deploy: {schedule: "30 3 * * *"}
-deploy: {labels: {swarm.cronjob.enable: "true", ...}}     (see swarm_cronjob.py)
+    x-cron: "30 3 * * *"
+    x-cron: {schedule: "30 3 * * *", time_zone: Europe/Berlin, concurrency: forbid}
+    x-swarmpy: {cron: ...}                                    (both forms)
+    deploy: {schedule: "30 3 * * *"}
+    deploy: {labels: {swarm.cronjob.enable: "true", ...}}
 
-Services that swarm-cronjob starts in a Docker Swarm, by their labels: here they are cron jobs.
+The labels are those of swarm-cronjob, which starts services in a Docker Swarm.
 
 Source: https://crazymax.dev/swarm-cronjob/usage/docker-labels/
 """
@@ -29,8 +29,8 @@ from swarmpy.pb.specs_pb2 import (
 PREFIX = "swarm.cronjob."
 
 
-def labelled_cron(service: Reader) -> Reader | None:
-    """Return what the labels say of times, in the words of `x-cron`."""
+def _cron_from_labels(service: Reader) -> Reader | None:
+    """Convert swarm-cronjob labels to an `x-cron` section; None if they are not enabled."""
     holder, labels = _labels(service)
     if labels.get(f"{PREFIX}enable") != "true":
         return None
@@ -38,14 +38,16 @@ def labelled_cron(service: Reader) -> Reader | None:
     if len(schedule.split()) == 6:
         schedule = schedule.removeprefix("0 ")  # seconds
     is_skipped = labels.get(f"{PREFIX}skip-running") == "true"
-    said = {"schedule": schedule, "concurrency": "forbid" if is_skipped else "allow"}
+    settings = {"schedule": schedule, "concurrency": "forbid" if is_skipped else "allow"}
     place = holder.place_of("labels")
-    entries = {key: Entry(place, Scalar(place, text, plain=False)) for key, text in said.items()}
+    entries = {
+        key: Entry(place, Scalar(place, text, plain=False)) for key, text in settings.items()
+    }
     return Reader(Fields(place, entries), holder.path_of("labels"), holder.problems)
 
 
-def labelled_replicas(service: Reader) -> int:
-    """Return how many tasks a run has: `deploy.replicas` is 0, to begin nothing at once."""
+def _replicas_from_labels(service: Reader) -> int:
+    """Return the tasks per run from the labels. With swarm-cronjob, `deploy.replicas` is 0."""
     text = _labels(service)[1].get(f"{PREFIX}replicas", "")
     return int(text) if text.isdigit() else 1
 
@@ -64,20 +66,20 @@ POLICIES = {
 
 
 def cron_section(service: Reader) -> Reader | None:
-    """Return what is said about times, if this is a cron job."""
-    places = (
+    """Return the schedule section, or None if the service is not a cron job."""
+    candidates = (
         (service, "x-cron"),
         (service.section(EXTENSION), "cron"),
         (service.section("deploy"), "schedule"),
     )
-    found = [(outer, key) for outer, key in places if outer is not None and outer.has(key)]
+    found = [(outer, key) for outer, key in candidates if outer is not None and outer.has(key)]
     for outer, key in found[1:]:
-        outer.fault(key, f"is given, and {found[0][0].path_of(found[0][1])} too", remedy="keep one")
-    return _section(*found[0]) if found else labelled_cron(service)
+        outer.fault(key, f"conflicts with {found[0][0].path_of(found[0][1])}", remedy="keep one")
+    return _section(*found[0]) if found else _cron_from_labels(service)
 
 
 def _section(outer: Reader, key: str) -> Reader | None:
-    """Return the mapping under a key; a text stands for one with only a schedule."""
+    """Return the mapping under `key`. A string is short for `{schedule: STRING}`."""
     value = outer.value(key)
     if not isinstance(value, Scalar):
         return outer.section(key)
@@ -86,19 +88,19 @@ def _section(outer: Reader, key: str) -> Reader | None:
 
 
 def make_job(service: Reader, spec: ServiceSpec) -> None:
-    """Make the spec one of a job: of as many tasks, or of one on each node."""
+    """Convert a replicated or global service to a job with the same number of tasks."""
     mode = spec.WhichOneof("mode")
     if mode == "replicated":
-        replicas = spec.replicated.replicas or labelled_replicas(service)
+        replicas = spec.replicated.replicas or _replicas_from_labels(service)
         spec.replicated_job.completions = replicas
     elif mode == "global":
         spec.global_job.SetInParent()
 
 
 def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSpec:
-    """Return the cron job, of which `spec`, but for its name, is each run."""
+    """Return the cron job that has `spec`, without its name, as its job template."""
     if service.has("ports"):
-        service.fault("ports", "is given for a cron job", remedy="remove it: its runs publish none")
+        service.fault("ports", "cannot be set on a cron job", remedy="remove it")
     cron_job = CronJobSpec(
         name=spec.name,
         labels=spec.labels,

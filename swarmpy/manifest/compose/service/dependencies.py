@@ -1,4 +1,4 @@
-"""Whom a service waits for and knows by another name: `depends_on` and `links`."""
+"""Reads the dependencies between services: `depends_on` and `links`."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ CONDITIONS = {
     "service_completed_successfully": DEPENDENCY_CONDITION_COMPLETED,
 }
 
-OUTSIDE = "name another stack's as x-swarmpy: {depends_on: {STACK_SERVICE: {}}}"
+EXTERNAL_HINT = "for a service of another stack, use x-swarmpy: {depends_on: {STACK_SERVICE: {}}}"
 
 
 def read_dependencies(
     service: Reader, services: Collection[str], context: Context
 ) -> list[Dependency]:
-    """Return whom a service waits for: what it depends on, and what it links to. `services` are
-    those that will be there, whom it may wait for without needing them.
+    """Return a service's dependencies, including its links.
+
+    An optional dependency is kept only if it is in `services`, the ones that will be deployed.
     """
     found: dict[str, Dependency] = {}
     if isinstance(service.value("depends_on"), Items):
@@ -40,20 +41,21 @@ def read_dependencies(
         for name, section in service.sections("depends_on"):
             condition = section.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED)
             is_required = section.boolean("required", default=True)
-            section.pass_over({"restart": "only the beginning waits"})
+            section.pass_over({"restart": "dependencies apply only to the first start"})
             section.done()
             if is_required or name in services:
                 found[name] = Dependency(condition=condition)
     for name in read_links(service):
         found.setdefault(name, Dependency())
-    for name, one in found.items():
-        one.service = context.stored_name(name)
-    return [*found.values(), *read_outside(service)]
+    for name, item in found.items():
+        item.service = context.stored_name(name)
+    return [*found.values(), *_external_dependencies(service)]
 
 
-def read_outside(service: Reader) -> list[Dependency]:
-    """Return whom of no file a service waits for: `x-swarmpy: {depends_on: {data_db: {}}}`, by
-    the names that they have in the swarm. Managers know whether they exist.
+def _external_dependencies(service: Reader) -> list[Dependency]:
+    """Return dependencies outside the stack: `x-swarmpy: {depends_on: {data_db: {}}}`.
+
+    They use swarm-wide names. The manager checks that they exist.
     """
     extension = service.section(EXTENSION)
     found = []
@@ -65,38 +67,39 @@ def read_outside(service: Reader) -> list[Dependency]:
 
 
 def read_links(service: Reader) -> dict[str, str]:
-    """Return service -> what it is to be called, too, of `links: [db, "db:database"]`."""
+    """Return service -> alias for `links: [db, "db:database"]`."""
     pairs = (text.partition(":") for text in service.texts("links"))
     return {name: alias or name for name, _, alias in pairs}
 
 
 def let_end(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) -> None:
-    """Let each service whose end others wait for be started again only when it failed, where its
-    file says nothing of restarts. Both are by the names of the file.
+    """Default to restarting on failure for services whose completion others wait for.
+
+    Both mappings are keyed by the names in the file.
     """
     awaited = {
-        wait.service
+        dependency.service
         for spec in specs.values()
-        for wait in spec.depends_on
-        if wait.condition == DEPENDENCY_CONDITION_COMPLETED
+        for dependency in spec.depends_on
+        if dependency.condition == DEPENDENCY_CONDITION_COMPLETED
     }
     for name, spec in specs.items():
         deploy = sections[name].section("deploy")
-        says = sections[name].has("restart") or (deploy and deploy.has("restart_policy"))
-        if spec.name in awaited and not says:
+        has_policy = sections[name].has("restart") or (deploy and deploy.has("restart_policy"))
+        if spec.name in awaited and not has_policy:
             spec.task.restart.condition = RESTART_CONDITION_ON_FAILURE
 
 
 def link(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]]) -> None:
-    """Give each service that others link to its further names, on the networks they share.
+    """Add each link's alias to the linked service, on the networks that both share.
 
-    `specs` and `links` are by the names of the file.
+    Both mappings are keyed by the names in the file.
     """
     for name, linked in links.items():
         for other, alias in linked.items():
             if alias == other or other not in specs:
                 continue
-            own = {one.network for one in specs[name].task.networks}
+            own = {item.network for item in specs[name].task.networks}
             for attachment in specs[other].task.networks:
                 if attachment.network in own and alias not in attachment.aliases:
                     attachment.aliases.append(alias)
@@ -104,33 +107,37 @@ def link(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]
 
 def check_dependencies(
     services: Iterable[ServiceSpec],
-    at_times: Collection[str],
-    left_out: Mapping[str, list[str]],
+    cron_names: Collection[str],
+    inactive: Mapping[str, list[str]],
     sections: Mapping[str, Reader],
     context: Context,
 ) -> None:
-    """Record services that wait for nobody's service, or for themselves in the end.
+    """Report dependencies on missing services and on cron jobs, and dependency cycles.
 
-    `at_times` are cron jobs; `left_out` are services -> the profiles that they are of.
+    `inactive` maps each service that is not deployed to its profiles.
     """
-    waits = {spec.name: {wait.service for wait in spec.depends_on} for spec in services}
+    graph = {spec.name: {dependency.service for dependency in spec.depends_on} for spec in services}
     for name, section in sections.items():
         own = context.stored_name(name)
-        outside = {wait.service for wait in read_outside(section)}
-        for other in sorted(waits.get(own, set()) - outside):
-            shown = other.removeprefix(f"{context.stack}_")
-            if other in at_times:
-                what = f"{shown!r} is a cron job, which nothing can wait for"
+        external = {dependency.service for dependency in _external_dependencies(section)}
+        for other in sorted(graph.get(own, set()) - external):
+            short_name = other.removeprefix(f"{context.stack}_")
+            if other in cron_names:
+                what = f"{short_name!r} is a cron job and cannot be a dependency"
                 section.fault("depends_on", what)
-            elif shown in left_out:
-                what = f"service {shown!r} is only of profile {' or '.join(left_out[shown])}"
-                remedy = f"add --profile {left_out[shown][0]}"
+            elif short_name in inactive:
+                what = (
+                    f"service {short_name!r} requires profile {' or '.join(inactive[short_name])}"
+                )
+                remedy = f"add --profile {inactive[short_name][0]}"
                 section.fault("depends_on", what, remedy=remedy)
-            elif other not in waits:
-                what = f"service {shown!r} is not in this file"
-                section.fault("depends_on", what, remedy=nearest(shown, sections) or OUTSIDE)
+            elif other not in graph:
+                what = f"service {short_name!r} is not in this file"
+                section.fault(
+                    "depends_on", what, remedy=nearest(short_name, sections) or EXTERNAL_HINT
+                )
     try:
-        TopologicalSorter({name: sorted(others) for name, others in waits.items()}).prepare()
+        TopologicalSorter({name: sorted(others) for name, others in graph.items()}).prepare()
     except CycleError as error:
         cycle = [name.removeprefix(f"{context.stack}_") for name in reversed(error.args[1])]
         what = f"circular dependency: {' -> '.join(cycle)}"

@@ -1,8 +1,7 @@
-"""The deploy section: mode, replicas, resources, restarts, updates, placement.
+"""Reads `deploy`, and the service-level keys that overlap with it.
 
-What `deploy.resources` says now, in the words of before: `mem_limit`, `cpus`, `pids_limit`.
-
-`platform`: which nodes an image is for, such as linux/arm64.
+`deploy` has the mode, replicas, resources, restart policy, updates and placement. The others are
+`restart`, `scale`, `platform`, and resource keys such as `mem_limit`, `cpus` and `pids_limit`.
 """
 
 from __future__ import annotations
@@ -38,44 +37,52 @@ from swarmpy.pb.types_pb2 import (
 )
 
 SYSTEMS = ("linux", "windows")
-SAME = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
+ARCHITECTURE_ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
 
 
 def read_platform(service: Reader, placement: Placement) -> None:
-    """Keep the tasks to nodes of the service's platform."""
+    """Restrict the tasks to nodes of the service's platform, such as linux/arm64."""
     text = service.text("platform")
     system, _, rest = text.partition("/")
     architecture = rest.partition("/")[0]
     if text and system not in SYSTEMS:
         if architecture:
-            service.pass_over({"platform": "no node is one; it is up to the engine's runtime"})
+            service.pass_over(
+                {"platform": "no node has this platform, so it is left to the engine's runtime"}
+            )
             return
         system, architecture = "linux", text
     if text:
-        placement.platforms.add(os=system, architecture=SAME.get(architecture, architecture))
+        placement.platforms.add(
+            os=system, architecture=ARCHITECTURE_ALIASES.get(architecture, architecture)
+        )
 
 
 PERIOD_US = 100_000
 
 
 def read_limits(service: Reader, task: TaskSpec) -> None:
-    """Fill in what `deploy` leaves open; record what it says otherwise."""
+    """Apply the service-level resource keys, and report conflicts with `deploy.resources`."""
     limits, reservations = task.limits, task.reservations
-    _fill(service, "cpus", limits, "nano_cpus", round(service.number("cpus") * 1e9))
-    _fill(service, "mem_limit", limits, "memory_bytes", read_limit_bytes(service, "mem_limit"))
-    _fill(service, "pids_limit", limits, "pids", max(0, service.integer("pids_limit", least=-1)))
-    kept = service.size_bytes("mem_reservation")
-    _fill(service, "mem_reservation", reservations, "memory_bytes", kept)
+    _set_resource(service, "cpus", limits, "nano_cpus", round(service.number("cpus") * 1e9))
+    _set_resource(
+        service, "mem_limit", limits, "memory_bytes", read_limit_bytes(service, "mem_limit")
+    )
+    _set_resource(
+        service, "pids_limit", limits, "pids", max(0, service.integer("pids_limit", least=-1))
+    )
+    reserved = service.size_bytes("mem_reservation")
+    _set_resource(service, "mem_reservation", reservations, "memory_bytes", reserved)
     period_us = service.integer("cpu_period") or PERIOD_US
     quota_us = max(0, service.integer("cpu_quota", least=-1))
-    _fill(service, "cpu_quota", limits, "nano_cpus", round(quota_us * 1e9 / period_us))
+    _set_resource(service, "cpu_quota", limits, "nano_cpus", round(quota_us * 1e9 / period_us))
 
 
-def _fill(service: Reader, key: str, target: Resources, field: str, value: int) -> None:
+def _set_resource(service: Reader, key: str, target: Resources, field: str, value: int) -> None:
     if not value:
         return
     if getattr(target, field) not in {0, value}:
-        service.fault(key, "says another thing than deploy.resources", remedy="keep one")
+        service.fault(key, "differs from deploy.resources", remedy="keep one")
     setattr(target, field, value)
 
 
@@ -98,12 +105,12 @@ ACTIONS = {
 }
 ORDERS = {"stop-first": UPDATE_ORDER_STOP_FIRST, "start-first": UPDATE_ORDER_START_FIRST}
 JOB_MODES = {"replicated_job", "global_job"}
-"""What ServiceSpec.mode is for what ends."""
+"""The values of ServiceSpec.mode for jobs."""
 ENDPOINT_MODES = {"vip": ENDPOINT_MODE_VIRTUAL_ADDRESS, "dnsrr": ENDPOINT_MODE_DNS}
 
 
 def read_deploy(service: Reader, spec: ServiceSpec) -> None:
-    """Fill in everything of `spec` that the deploy section and `restart` say."""
+    """Apply `deploy`, `scale` and `restart` to `spec`."""
     restart = read_restart(service)
     deploy = service.section("deploy")
     if deploy is None:
@@ -128,7 +135,7 @@ def read_deploy(service: Reader, spec: ServiceSpec) -> None:
     mode = deploy.choice("endpoint_mode", ENDPOINT_MODES, ENDPOINT_MODE_VIRTUAL_ADDRESS)
     if mode != ENDPOINT_MODE_VIRTUAL_ADDRESS:
         spec.endpoint.mode = mode
-    deploy.value("schedule")  # makes it a cron job
+    deploy.value("schedule")  # read by cron.py
     deploy.done()
 
 
@@ -136,20 +143,20 @@ def _read_mode(deploy: Reader, spec: ServiceSpec, scale: int) -> None:
     replicas = deploy.integer("replicas", scale)
     mode = deploy.choice("mode", MODES, "replicated")
     if deploy.has("replicas") and mode.startswith("global"):
-        deploy.fault("replicas", f"has no meaning in mode {mode}", remedy="remove one of them")
+        deploy.fault("replicas", f"cannot be set in mode {mode}", remedy="remove one of them")
     match mode:
         case "replicated":
             spec.replicated.CopyFrom(ReplicatedMode(replicas=replicas))
         case "replicated-job":
             spec.replicated_job.CopyFrom(ReplicatedJobMode(completions=replicas))
         case "global":
-            getattr(spec, "global").CopyFrom(GlobalMode())  # `global` is a word of Python's
+            getattr(spec, "global").CopyFrom(GlobalMode())  # `global` is a Python keyword
         case _:
             spec.global_job.CopyFrom(GlobalJobMode())
 
 
 def read_restart(service: Reader) -> RestartPolicy:
-    """Return what the service's short `restart` says: no, always, on-failure[:N]."""
+    """Parse the service-level `restart`: no, always, unless-stopped or on-failure[:N]."""
     text = service.text("restart") or "always"
     name, colon, attempts = text.partition(":")
     conditions = CONDITIONS | RESTARTS
@@ -190,14 +197,14 @@ def _read_resources(deploy: Reader, spec: ServiceSpec) -> None:
             _read_generic(section, target)
             section.value("devices")  # read with the container
         else:
-            refused = dict.fromkeys(("generic_resources", "devices"), "say it under reservations")
+            refused = dict.fromkeys(("generic_resources", "devices"), "move it to reservations")
         section.done(refused)
     resources.done()
 
 
 def _read_generic(reservations: Reader, target: Resources) -> None:
     for entry in reservations.readers(
-        "generic_resources", {"named_resource_spec": "no node has named resources yet"}
+        "generic_resources", {"named_resource_spec": "use discrete_resource_spec"}
     ):
         spec = entry.section("discrete_resource_spec")
         if spec is None:
@@ -205,7 +212,7 @@ def _read_generic(reservations: Reader, target: Resources) -> None:
             continue
         kind = spec.text("kind")
         if kind in target.generic:
-            spec.fault("kind", f"{kind!r} is there twice", "each kind once")
+            spec.fault("kind", f"{kind!r} is listed twice", "each kind once")
         target.generic[kind] = spec.integer("value", 1, least=1)
         spec.done()
 

@@ -1,19 +1,16 @@
-"""What Compose has no words for: budgets, scaling, jobs, pods, placement, names.
-
-    x-swarmpy:
-      update: {max_surge: 25%, max_unavailable: 0, progress_deadline: 5m}
-      autoscale: {min: 2, max: 10, cpu: 70%}
-      job: {parallelism: 2, backoff_limit: 3, active_deadline: 1h, ttl_after_finish: 1d}
-      stateful: {parallel: true, partition: 2, first_ordinal: 1}
-      bare: true
-      container_restart: on-failure        (and more of pods: pods.py)
-      cron: {schedule: "30 3 * * *"}       (cron.py)
-
-It stands under a service.
-
-What Compose has no words for of where tasks run, under a service's `x-swarmpy.placement`.
+"""Reads a service's `x-swarmpy` section: the settings that Compose has no keys for.
 
 x-swarmpy:
+  update: {max_surge: 25%, max_unavailable: 0, progress_deadline: 5m}
+  autoscale: {min: 2, max: 10, cpu: 70%}
+  job: {parallelism: 2, backoff_limit: 3, active_deadline: 1h, ttl_after_finish: 1d}
+  stateful: {parallel: true, partition: 2, first_ordinal: 1}    # or true
+  bare: true
+  container_restart: on-failure       # see pods.py
+  cron: {schedule: "30 3 * * *"}      # see cron.py
+  priority: 100
+  never_preempts: true
+  disruption: {max_unavailable: 1}    # or {min_available: 80%}
   placement:
     strategy: binpack
     prefer:
@@ -27,18 +24,6 @@ x-swarmpy:
       - {labels: {tier: batch}}
     topology_spread:
       - {key: node.labels.zone, max_skew: 1, schedule_anyway: true}
-
-`x-swarmpy.stateful`: tasks with lasting names, as many as `deploy.replicas` says.
-
-x-swarmpy:
-  stateful: {parallel: true, partition: 2, first_ordinal: 1}     # or just: stateful: true
-
-What Compose has no words for of how important a service is, under its `x-swarmpy`.
-
-x-swarmpy:
-  priority: 100
-  never_preempts: true
-  disruption: {max_unavailable: 1}    # or {min_available: 80%}
 """
 
 from __future__ import annotations
@@ -69,8 +54,8 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def read_importance(extension: Reader, spec: ServiceSpec) -> None:
-    """Fill in who comes first, and how many tasks may be away for the sake of nodes."""
+def _read_priority_and_disruption(extension: Reader, spec: ServiceSpec) -> None:
+    """Read the scheduling priority and the disruption budget."""
     if extension.has("priority"):
         spec.task.priority = extension.integer("priority", least=-PRIORITY_MAX)
     spec.task.never_preempts = extension.boolean("never_preempts")
@@ -78,7 +63,9 @@ def read_importance(extension: Reader, spec: ServiceSpec) -> None:
     if disruption is None:
         return
     if disruption.has("max_unavailable") == disruption.has("min_available"):
-        disruption.fault("max_unavailable", "is one of two", "either it or min_available")
+        disruption.fault(
+            "max_unavailable", "invalid budget", "exactly one of max_unavailable and min_available"
+        )
     for field in ("max_unavailable", "min_available"):
         if disruption.has(field):
             getattr(spec.disruption, field).CopyFrom(disruption.budget(field))
@@ -86,7 +73,7 @@ def read_importance(extension: Reader, spec: ServiceSpec) -> None:
 
 
 def read_stateful(service: Reader, extension: Reader, spec: ServiceSpec) -> None:
-    """Make a replicated service a stateful one; hostnames begin with its name in the file."""
+    """Make a replicated service stateful. Its hostnames start with its name in the file."""
     value = extension.value("stateful")
     if isinstance(value, Scalar):
         if as_boolean(value.text) is None:
@@ -96,7 +83,7 @@ def read_stateful(service: Reader, extension: Reader, spec: ServiceSpec) -> None
     if not spec.HasField("replicated"):
         other = (spec.WhichOneof("mode") or "").replace("_", "-")
         remedy = "remove deploy.mode, or x-swarmpy.stateful"
-        extension.fault("stateful", f"is given, and deploy.mode is {other}", remedy=remedy)
+        extension.fault("stateful", f"conflicts with deploy.mode {other}", remedy=remedy)
         return
     mode = StatefulMode(replicas=spec.replicated.replicas, hostname=service.path.rpartition(".")[2])
     section = None if isinstance(value, Scalar) else extension.section("stateful")
@@ -112,7 +99,7 @@ OPERATORS = {"equal": TOLERATION_OPERATOR_EQUAL, "exists": TOLERATION_OPERATOR_E
 
 
 def read_placement(extension: Reader, placement: Placement, services: Mapping[str, str]) -> None:
-    """Add what the section `placement` asks for. `services`: names of the file -> the swarm's."""
+    """Apply the `placement` section. `services` maps names in the file to swarm-wide names."""
     section = extension.section("placement")
     if section is None:
         return
@@ -137,7 +124,7 @@ def read_placement(extension: Reader, placement: Placement, services: Mapping[st
 def _affinity(item: Reader, services: Mapping[str, str]) -> TaskAffinity:
     name, is_external = item.text("service"), item.boolean("external")
     if name and not is_external and name not in services:
-        remedy = "write its name in the swarm and external: true, if it is another stack's"
+        remedy = "for a service of another stack, use its full name and external: true"
         item.fault("service", f"{name!r} is not in this file", remedy=remedy)
     return TaskAffinity(
         service=name if is_external else services.get(name, ""),
@@ -168,10 +155,10 @@ def read_extension(
     services: Mapping[str, str],
     read_container: ReadContainer,
 ) -> None:
-    """Fill in what `x-swarmpy` says about a service.
+    """Apply a service's `x-swarmpy` section to `spec`.
 
-    `services` are those of the file: their names -> the swarm's. `read_container` reads one
-    more container that is written as a service is.
+    `services` maps names in the file to swarm-wide names. `read_container` reads the pod's
+    additional containers.
     """
     section = service.section(EXTENSION)
     if section is None:
@@ -193,20 +180,20 @@ def read_extension(
         spec.revisions_kept = section.integer("revisions_kept")
     read_pod(section, spec.task, read_container)
     read_placement(section, spec.task.placement, services)
-    read_importance(section, spec)
+    _read_priority_and_disruption(section, spec)
     if section.has("reserve_disk"):
         spec.task.reservations.disk_bytes = section.size_bytes("reserve_disk")
     spec.no_resolve_image = not section.choice("resolve_image", RESOLVE, default=True)
-    section.value("depends_on")  # read with those of the file
+    section.value("depends_on")  # read by dependencies.py
     section.value("environment_from")  # read with the container
     section.value("ingress")  # becomes a route
-    section.value("cron")  # read with other ways to say it
+    section.value("cron")  # read by cron.py
     section.done()
 
 
 def _read_update(update: Reader, config: UpdateConfig) -> None:
     if update.has("max_surge") or update.has("max_unavailable"):
-        forget_batches(config)  # said for Docker Swarm, which knows no budgets
+        forget_batches(config)  # batch settings are for Docker Swarm, which has no budgets
         config.ClearField("max_surge")
         config.ClearField("max_unavailable")
     if update.has("max_surge"):
@@ -239,7 +226,7 @@ def _read_autoscale(autoscale: Reader, spec: ServiceSpec) -> None:
 def _make_bare(section: Reader, spec: ServiceSpec) -> None:
     if spec.WhichOneof("mode") != "replicated" or spec.replicated.replicas != 1:
         remedy = "remove deploy.mode and deploy.replicas, or x-swarmpy.bare"
-        section.fault("bare", "is given, and it is no service of one replica", remedy=remedy)
+        section.fault("bare", "requires a replicated service with one replica", remedy=remedy)
         return
     spec.bare.SetInParent()
 
@@ -247,10 +234,10 @@ def _make_bare(section: Reader, spec: ServiceSpec) -> None:
 def _read_job(job: Reader, spec: ServiceSpec) -> None:
     if spec.WhichOneof("mode") not in JOB_MODES:
         remedy = "set deploy.mode to replicated-job or global-job"
-        job.problems.add(job.place, job.path, "is given, and the service is no job", remedy=remedy)
+        job.problems.add(job.place, job.path, "applies only to jobs", remedy=remedy)
     if job.has("parallelism"):
         if spec.WhichOneof("mode") == "global_job":
-            job.fault("parallelism", "has no meaning in mode global-job", remedy="remove it")
+            job.fault("parallelism", "cannot be set in mode global-job", remedy="remove it")
         else:
             spec.replicated_job.parallelism = job.integer("parallelism")
     if job.has("backoff_limit"):

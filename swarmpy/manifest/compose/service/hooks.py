@@ -1,4 +1,4 @@
-"""What runs before and beside a container: `pre_start`, `post_start` and `pre_stop`.
+"""Reads the lifecycle hooks of a service: `pre_start`, `post_start` and `pre_stop`.
 
 Source: https://github.com/compose-spec/compose-spec/blob/main/05-services.md#post_start
 """
@@ -17,20 +17,20 @@ from swarmpy.pb.types_pb2 import ExecAction, Hook
 
 REFUSED = {
     "privileged": "make the service itself privileged",
-    "user": "leave it out: commands run as the container's user",
+    "user": "remove it: hooks run as the container's user",
 }
-OF_THE_SERVICE = frozenset(
+NOT_INHERITED = frozenset(
     {
         "attach", "build", "container_name", "depends_on", "deploy", "develop", "expose",
         "external_links", "healthcheck", "hostname", "links", "networks", "ports", "post_start",
         "pre_start", "pre_stop", "profiles", "restart", "scale", "stdin_open", "tty", "x-swarmpy",
     }
 )  # fmt: skip
-"""What containers before it do not take over."""
+"""The service keys that `pre_start` containers do not inherit."""
 
 
 def read_hooks(service: Reader, container: ContainerSpec) -> None:
-    """Fill in the commands that run in the container itself."""
+    """Read `post_start` and `pre_stop`, which run inside the container."""
     for key in ("post_start", "pre_stop"):
         lines = [
             _command(Reader(item, path, service.problems)) for path, item in service.items(key)
@@ -48,7 +48,7 @@ def read_hooks(service: Reader, container: ContainerSpec) -> None:
 
 
 def _command(hook: Reader) -> tuple[list[str], str | None]:
-    """Return a command, and a line for a shell where it needs one."""
+    """Return a hook's arguments, and a shell command line if it needs a shell."""
     argv = read_argv(hook, "command")
     variables = [f"{key}={value or ''}" for key, value in hook.pairs("environment").items()]
     directory = hook.text("working_dir")
@@ -62,21 +62,21 @@ def _command(hook: Reader) -> tuple[list[str], str | None]:
 
 
 def read_before(service: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
-    """Add the containers of `pre_start`. What one does not say, it takes over from the service."""
+    """Add `pre_start` as init containers. They inherit unset keys from the service."""
     for number, (path, item) in enumerate(service.items("pre_start"), 1):
         if not isinstance(item, Fields):
-            Reader(item, path, service.problems)  # which says so
+            Reader(item, path, service.problems)  # records the error
             continue
         inherited = _inherited(service, task.containers[0].image)
         reader = Reader(remove_merge_tags(merge(inherited, item)), path, service.problems)
         if not reader.boolean("per_replica"):
-            what = "runs before each task: the swarm knows no first one"
+            what = "runs before every task, not once per service"
             service.problems.warn(item.place, path, what)
         task.init_containers.append(read_container(f"pre-start-{number}", reader))
         reader.done()
 
 
 def _inherited(service: Reader, image: str) -> Fields:
-    entries = {key: one for key, one in service.entries().items() if key not in OF_THE_SERVICE}
+    entries = {key: entry for key, entry in service.entries().items() if key not in NOT_INHERITED}
     entries["image"] = Entry(service.place, Scalar(service.place, image, plain=False))
     return Fields(service.place, entries)

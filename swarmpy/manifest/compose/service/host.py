@@ -1,7 +1,4 @@
-"""What a container shares with its node, is allowed there and is bounded by, beyond `deploy`.
-
-What a service is given of its node's devices, and where its lines go.
-"""
+"""Reads a container's host-level keys: devices, namespaces, security, limits, DNS and logging."""
 
 from __future__ import annotations
 
@@ -72,7 +69,7 @@ def read_limit_bytes(section: Reader, key: str, unlimited: int = 0) -> int:
 
 
 def read_device_requests(service: Reader) -> list[DeviceRequest]:
-    """Return what `gpus` and `deploy.resources.reservations.devices` ask for."""
+    """Return the requests of `gpus` and `deploy.resources.reservations.devices`."""
     requests = [_request(section, ["gpu"]) for section in _gpus(service)]
     if isinstance(service.value("gpus"), Scalar):
         if service.text("gpus") != "all":
@@ -88,7 +85,7 @@ def read_device_requests(service: Reader) -> list[DeviceRequest]:
 
 
 def read_logging(service: Reader, container: ContainerSpec) -> None:
-    """Fill in what the `logging` section says."""
+    """Apply the `logging` section."""
     logging = service.section("logging")
     if logging is None:
         return
@@ -105,7 +102,7 @@ def _gpus(service: Reader) -> list[Reader]:
 
 
 def _request(section: Reader, capabilities: list[str]) -> DeviceRequest:
-    """Return one request: every device of its kind, unless it says how many or which."""
+    """Return one device request. Without a count or IDs, it requests all matching devices."""
     request = DeviceRequest(
         driver=section.text("driver"),
         device_ids=section.texts("device_ids"),
@@ -122,7 +119,7 @@ def _request(section: Reader, capabilities: list[str]) -> DeviceRequest:
     return request
 
 
-OTHERS = "put both into one pod: x-swarmpy.containers"
+USE_A_POD = "put both into one pod: x-swarmpy.containers"
 NAMESPACES = {
     "ipc": ("host", "private", "shareable", "none"),
     "pid": ("host",),
@@ -169,12 +166,12 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         host.block_io.CopyFrom(_block_io(block_io))
     if host.privileged:
         place, path = service.place_of("privileged"), service.path_of("privileged")
-        service.problems.warn(place, path, "it may do to its node whatever root may")
+        service.problems.warn(place, path, "the container has root access to its node")
     return host
 
 
 def read_dns(service: Reader) -> DnsOptions:
-    """Return what is said of names outside of the swarm."""
+    """Return the DNS settings for names outside the swarm."""
     return DnsOptions(
         servers=unique(service.one_or_more("dns")),
         search=unique(service.one_or_more("dns_search")),
@@ -195,7 +192,7 @@ def _namespace(service: Reader, key: str) -> str:
     text = service.text(key)
     kind = text.partition(":")[0]
     if kind in {"service", "container"}:
-        service.fault(key, f"{text!r} is of another container", remedy=OTHERS)
+        service.fault(key, f"{text!r} refers to another container", remedy=USE_A_POD)
         return ""
     if text and text not in NAMESPACES[key]:
         service.fault(key, f"found {text!r}", " or ".join(NAMESPACES[key]))
@@ -204,7 +201,7 @@ def _namespace(service: Reader, key: str) -> str:
 
 
 def _security(service: Reader, context: Context) -> list[str]:
-    """Return the options with the text of a seccomp profile in the place of its file."""
+    """Return `security_opt`, with each seccomp profile's path replaced by its content."""
     options = []
     for path, item in service.items("security_opt"):
         text = as_text(item, path, service.problems) or ""
@@ -268,7 +265,7 @@ def _rates(section: Reader, key: str, number: str = "rate") -> list[DeviceRate]:
 
 
 def _rate(item: Value, path: str, section: Reader, number: str) -> DeviceRate:
-    one = Reader(item, path, section.problems)
-    found = DeviceRate(path=one.text("path"), rate=one.size_bytes(number))
-    one.done()
+    device = Reader(item, path, section.problems)
+    found = DeviceRate(path=device.text("path"), rate=device.size_bytes(number))
+    device.done()
     return found

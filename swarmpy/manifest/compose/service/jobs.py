@@ -1,4 +1,4 @@
-"""`jobs`: containers that run to their end, at times or when asked to.
+"""Reads the top-level `jobs`: containers that run to completion, on a schedule or on demand.
 
     jobs:
       backup:
@@ -6,7 +6,7 @@
         triggers:
           schedule: [{cron: "30 3 * * *", timezone: Europe/Berlin, concurrency: forbid}]
 
-Each is a cron job; one without a schedule is suspended: `swarmpy cronjob run` starts it.
+Each becomes a cron job. One without a schedule is suspended; `swarmpy cronjob run` starts it.
 """
 
 from __future__ import annotations
@@ -20,34 +20,36 @@ from swarmpy.manifest.tree import Fields, Value
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CronJobSpec
 
 CONCURRENCY = dict.fromkeys(("forbid", "queue"), CONCURRENCY_POLICY_FORBID)
-MISSED = {"one": 0.0, "skip": 60.0}
-"""What becomes of missed runs -> how late one may be, in seconds; 0 is without bound."""
-NEVER = "@yearly"
+MISSED_FIRES = {"one": 0.0, "skip": 60.0}
+"""`missed_fires` -> the starting deadline in seconds; 0 means no deadline."""
+PLACEHOLDER_SCHEDULE = "@yearly"
 
 
-def read_job(name: str, job: Reader, around: Surroundings, context: Context) -> list[CronJobSpec]:
+def read_job(
+    name: str, job: Reader, declarations: Surroundings, context: Context
+) -> list[CronJobSpec]:
     """Return a cron job for each schedule of the job."""
     triggers = job.section("triggers")
-    spec, _ = read_service(name, job, around, context)
+    spec, _ = read_service(name, job, declarations, context)
     spec.replicated_job.completions = 1
     if triggers is None:
-        job.fault("triggers", "is missing", "when it is to run")
+        job.fault("triggers", "is missing", "a schedule or manual: true")
         return []
     if not triggers.boolean("manual", default=True):
-        triggers.pass_over({"manual": "who may deploy may run a job"})
+        triggers.pass_over({"manual": "anyone who can deploy can run a job"})
     found = [_scheduled(item, path, triggers) for path, item in triggers.items("schedule")]
-    found = found or [CronJobSpec(schedule=NEVER, suspend=True)]
-    for number, one in enumerate(found, 1):
-        one.name = spec.name if number == 1 else f"{spec.name}-{number}"
-        one.job.CopyFrom(spec)
-        one.job.ClearField("name")
-        one.job.task.containers[0].name = one.name.removeprefix(f"{context.stack}_")
+    found = found or [CronJobSpec(schedule=PLACEHOLDER_SCHEDULE, suspend=True)]
+    for number, cron_job in enumerate(found, 1):
+        cron_job.name = spec.name if number == 1 else f"{spec.name}-{number}"
+        cron_job.job.CopyFrom(spec)
+        cron_job.job.ClearField("name")
+        cron_job.job.task.containers[0].name = cron_job.name.removeprefix(f"{context.stack}_")
     triggers.done()
     return found
 
 
 def _scheduled(item: Value, path: str, triggers: Reader) -> CronJobSpec:
-    """Return the times of "0 3 * * *", or of a mapping."""
+    """Parse one schedule: a cron expression such as "0 3 * * *", or a mapping."""
     if not isinstance(item, Fields):
         text = as_text(item, path, triggers.problems) or ""
         check_schedule(triggers, "schedule", text, "")
@@ -58,9 +60,9 @@ def _scheduled(item: Value, path: str, triggers: Reader) -> CronJobSpec:
         time_zone=schedule.text("timezone"),
         concurrency_policy=schedule.choice("concurrency", CONCURRENCY, CONCURRENCY_POLICY_FORBID),
     )
-    late_s = schedule.choice("missed_fires", MISSED, 0.0)
-    if late_s:
-        found.starting_deadline_s = late_s
+    deadline_s = schedule.choice("missed_fires", MISSED_FIRES, 0.0)
+    if deadline_s:
+        found.starting_deadline_s = deadline_s
     check_schedule(schedule, "cron", found.schedule, "")
     check_schedule(schedule, "timezone", "@daily", found.time_zone)
     schedule.done()

@@ -1,4 +1,4 @@
-"""Volumes of a service: "data:/var/lib", "./site:/www:ro", or a mapping."""
+"""Reads a service's mounts: `volumes` ("data:/var/lib" or a mapping), `tmpfs`, `volumes_from`."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ TYPES = {
 SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
 IGNORED_OPTIONS = {
     **dict.fromkeys(("cached", "consistent", "delegated"), "it is for Docker Desktop"),
-    **dict.fromkeys(("z", "Z"), "give files the label that SELinux asks for on the node"),
+    **dict.fromkeys(("z", "Z"), "set the SELinux label of the files on the node"),
 }
 SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *IGNORED_OPTIONS}
 IGNORED_BIND_KEYS = {
-    "recursive": "what is mounted below comes along",
+    "recursive": "submounts are always included",
     "selinux": IGNORED_OPTIONS["z"],
 }
 TMPFS_DEFAULTS = {"noexec", "nosuid", "nodev"}
-"""What the engine does anyway."""
+"""Options that the engine applies by default."""
 
 
 def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -> list[Mount]:
@@ -113,23 +113,25 @@ def apply_volumes_from(
 
 
 def _tmpfs(text: str, service: Reader) -> Mount:
-    """Return the mount of "/run:size=64m,mode=755"."""
-    target, _, words = text.partition(":")
+    """Parse a `tmpfs` item such as "/run:size=64m,mode=755"."""
+    target, _, option_list = text.partition(":")
     mount = Mount(type=MOUNT_TYPE_TMPFS, target=target)
-    for word in filter(None, words.split(",")):
-        key, _, value = word.partition("=")
+    for option in filter(None, option_list.split(",")):
+        key, _, value = option.partition("=")
         size = size_bytes(value)
         if key == "size" and size is not None:
             mount.tmpfs_bytes = size
         elif key == "mode" and re.fullmatch("0*[0-7]{1,4}", value):
             mount.tmpfs_mode = int(value, 8)
         elif key in {"size", "mode"}:
-            service.fault("tmpfs", f"found {word!r}", "size=64m or mode=1777")
-        elif word in {"ro", "rw"}:
-            mount.read_only = word == "ro"
-        elif word not in TMPFS_DEFAULTS:
+            service.fault("tmpfs", f"found {option!r}", "size=64m or mode=1777")
+        elif option in {"ro", "rw"}:
+            mount.read_only = option == "ro"
+        elif option not in TMPFS_DEFAULTS:
             place, path = service.place_of("tmpfs"), service.path_of("tmpfs")
-            service.problems.warn(place, path, f"{word!r} has no effect: size and mode have")
+            service.problems.warn(
+                place, path, f"{option!r} has no effect: only size, mode and ro are supported"
+            )
     return mount
 
 
@@ -143,20 +145,22 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
     if len(parts) > 2 or is_path or not all(parts) or re.match(r"[A-Za-z]:\\", text):
         service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX)
         return None
-    for word in sorted(set(options) & IGNORED_OPTIONS.keys()):
-        why = IGNORED_OPTIONS[word]
-        service.problems.warn(item.place, path, f"{word!r} has no effect: {why}")
-    for word in sorted(set(options) - SHORT_OPTIONS - {""}):
-        service.problems.warn(item.place, path, f"unknown option {word!r} has no effect")
+    for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
+        reason = IGNORED_OPTIONS[option]
+        service.problems.warn(item.place, path, f"{option!r} has no effect: {reason}")
+    for option in sorted(set(options) - SHORT_OPTIONS - {""}):
+        service.problems.warn(item.place, path, f"unknown option {option!r} has no effect")
     last_first = options[::-1]
     source = parts[0] if len(parts) == 2 else ""
     return Mount(
         type=MOUNT_TYPE_BIND if source.startswith((".", "/", "~")) else MOUNT_TYPE_VOLUME,
         source=source,
         target=parts[-1],
-        read_only=next((word == "ro" for word in last_first if word in {"ro", "rw"}), False),
+        read_only=next((option == "ro" for option in last_first if option in {"ro", "rw"}), False),
         no_copy="nocopy" in options,
-        propagation=next((word for word in last_first if word and word in PROPAGATIONS), ""),
+        propagation=next(
+            (option for option in last_first if option and option in PROPAGATIONS), ""
+        ),
     )
 
 
@@ -180,7 +184,7 @@ def _long(volume: Reader) -> Mount:
         bind.done()
     if named is not None:
         mount.no_copy = named.boolean("nocopy")
-        named.pass_over({"labels": "give them to the volume itself"})
+        named.pass_over({"labels": "set them on the top-level volume"})
         named.done({"subpath": "mount the whole volume"})
     volume.pass_over({"consistency": IGNORED_OPTIONS["consistent"]})
     volume.done({"image": "copy its files into the service's own image"})
@@ -190,7 +194,7 @@ def _long(volume: Reader) -> Mount:
 def _resolve(
     mount: Mount, place: Place, path: str, volumes: Mapping[str, str], context: Context
 ) -> None:
-    """Put in the swarm's volume name or the absolute path, or record what is wrong."""
+    """Validate a mount, and resolve its source to a swarm-wide volume name or an absolute path."""
     add = context.problems.add
     if not mount.target.startswith("/"):
         add(place, path, f"target {mount.target!r}", "an absolute path in the container")
@@ -202,6 +206,6 @@ def _resolve(
         if mount.source in volumes:
             mount.source = volumes[mount.source]
         else:
-            missing = f"add it under the file's volumes: {mount.source}: {{}}"
+            missing = f"add it to the top-level volumes: {mount.source}: {{}}"
             remedy = nearest(mount.source, volumes) or missing
             add(place, path, f"volume {mount.source!r} is not declared", remedy=remedy)

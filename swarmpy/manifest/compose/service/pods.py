@@ -1,4 +1,4 @@
-"""What makes a service's tasks pods: more containers, restarts in place, probes and hooks.
+"""Reads the pod settings of a service: more containers, in-place restarts, probes and hooks.
 
     x-swarmpy:
       containers: {proxy: {image: envoy:1, volumes: [...], probes: {...}, hooks: {...}}}
@@ -12,9 +12,9 @@
         post_start: {exec: [warm-up]}
         pre_stop: {http: {port: 8080, path: /drain}}
 
-Probes and hooks beside `containers` are those of the service's own container.
+Probes and hooks next to `containers` apply to the service's main container.
 
-`network_mode: service:vpn`: a container in another one's network is one more of its pod.
+A service with `network_mode: service:vpn` becomes another container in the pod of `vpn`.
 """
 
 from __future__ import annotations
@@ -52,8 +52,10 @@ PREFIX = "service:"
 def join(
     specs: dict[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
 ) -> dict[str, ServiceSpec]:
-    """Move each such service into the tasks of the one that it names, and return that one by its
-    name: it then answers to it, too, and is waited for in its place.
+    """Move each service with `network_mode: service:HOST` into the pod of HOST.
+
+    Returns the moved service's name -> the spec of HOST, which takes over its DNS name and the
+    dependencies on it.
     """
     joined: dict[str, ServiceSpec] = {}
     for name, section in sections.items():
@@ -62,14 +64,14 @@ def join(
             continue
         host = specs.get(mode.removeprefix(PREFIX))
         if host is None or sections[mode.removeprefix(PREFIX)].text("network_mode"):
-            what = f"{mode!r} names no service of this file that has a network"
+            what = f"{mode!r} must name a service in this file that has no network_mode"
             section.fault("network_mode", what)
             continue
         _move(name, specs.pop(name), host)
         joined[name] = host
-        where = mode.removeprefix(PREFIX)
+        host_name = mode.removeprefix(PREFIX)
         place, path = section.place_of("network_mode"), section.path_of("network_mode")
-        section.problems.warn(place, path, f"{name} runs inside the tasks of {where}")
+        section.problems.warn(place, path, f"{name} runs inside the tasks of {host_name}")
     hosts = {context.stored_name(name): host.name for name, host in joined.items()}
     for spec in specs.values():
         _redirect_dependencies(spec, hosts)
@@ -100,8 +102,8 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec) -> None:
     host.endpoint.ports.extend(moved.endpoint.ports)
     for attachment in host.task.networks:
         attachment.aliases.append(name)
-    known = {host.name, *(one.service for one in host.depends_on)}
-    host.depends_on.extend(one for one in moved.depends_on if one.service not in known)
+    known = {host.name, *(entry.service for entry in host.depends_on)}
+    host.depends_on.extend(entry for entry in moved.depends_on if entry.service not in known)
     if host.task.container_restart == CONTAINER_RESTART_UNSPECIFIED:
         host.task.container_restart = CONTAINER_RESTART_ALWAYS
 
@@ -114,24 +116,24 @@ RESTARTS = {
 }
 SCHEMES = {"http": False, "https": True}
 REFUSED = {
-    "ports": "say it under the service's own ports: they are the whole pod's",
-    "networks": "say it under the service's own networks: they are the whole pod's",
-    "hostname": "say it under the service itself: it is the whole pod's",
-    "deploy": "say limits and reservations under resources",
+    "ports": "move it to the service: ports belong to the whole pod",
+    "networks": "move it to the service: networks belong to the whole pod",
+    "hostname": "move it to the service: the hostname belongs to the whole pod",
+    "deploy": "set limits and reservations under resources",
 }
 _HTTP = re.compile(r"(?:(https?)://)?:?(\d{1,5})(/\S*)?")
 
 
 def read_pod(section: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
-    """Fill in what `x-swarmpy` says of the inside of the service's tasks."""
-    _read_care(section, task.containers[0])
+    """Apply the pod settings of `x-swarmpy` to `task`."""
+    _read_probes_and_hooks(section, task.containers[0])
     for key, target in (
         ("containers", task.containers),
         ("init_containers", task.init_containers),
     ):
         for name, reader in section.sections(key):
             container = read_container(name, reader)
-            _read_care(reader, container)
+            _read_probes_and_hooks(reader, container)
             _read_resources(reader, container)
             reader.done(REFUSED)
             target.append(container)
@@ -140,7 +142,7 @@ def read_pod(section: Reader, task: TaskSpec, read_container: ReadContainer) -> 
     )
 
 
-def _read_care(section: Reader, container: ContainerSpec) -> None:
+def _read_probes_and_hooks(section: Reader, container: ContainerSpec) -> None:
     probes, hooks = section.section("probes"), section.section("hooks")
     if probes is not None:
         for key in ("startup", "readiness", "liveness"):
@@ -190,11 +192,11 @@ def _hook(reader: Reader) -> Hook:
 
 
 def _has_one(reader: Reader, actions: tuple[str, ...]) -> bool:
-    given = [key for key in actions if reader.has(key)]
-    if len(given) != 1:
-        what = f"has {' and '.join(given)}" if given else "says not what to do"
+    present = [key for key in actions if reader.has(key)]
+    if len(present) != 1:
+        what = f"has {' and '.join(present)}" if present else "has no action"
         reader.problems.add(reader.place, reader.path, what, f"one of {', '.join(actions)}")
-    return bool(given)
+    return bool(present)
 
 
 def _http(reader: Reader) -> HttpAction:

@@ -1,4 +1,4 @@
-"""Published ports: "8080:80", "8000-8002:9000-9002/udp", or a mapping."""
+"""Reads a service's `ports`: "8080:80", "8000-8002:9000-9002/udp", or a mapping."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One service of a Compose file."""
+"""Converts one Compose service to a ServiceSpec."""
 
 from __future__ import annotations
 
@@ -23,39 +23,39 @@ from swarmpy.pb.specs_pb2 import (
 REFUSED = {
     "credential_spec": "remove it: it is for Windows",
     "external_links": "join an external network that the other container is on",
-    "models": "run the model as a service, and name its address under environment",
-    "provider": "make with its own tool what this is to make, and name it as external",
+    "models": "run the model as a service, and pass its address in environment",
+    "provider": "create the resource with the provider's own tool, and declare it as external",
     "umask": "remove it: the engine has no such option",
-    "use_api_socket": "mount /var/run/docker.sock, if the service may rule its node",
+    "use_api_socket": "mount /var/run/docker.sock, if the service may have root access to its node",
 }
-WITHOUT_EFFECT = {
-    "attach": "swarmpy service logs shows what a service says",
+IGNORED = {
+    "attach": "use swarmpy service logs to see the output",
     "container_name": "tasks are named after their service and slot",
     "cpu_count": "it is for Windows",
     "cpu_percent": "it is for Windows",
     "develop": "it is for `docker compose watch`",
-    "expose": "containers of one network reach each other on every port",
+    "expose": "containers on the same network can reach each other on every port",
     "isolation": "it is for Windows",
-    "mac_address": "each task's is made from its address",
+    "mac_address": "a task's MAC address is derived from its IP address",
 }
 
 
 def read_service(
-    name: str, service: Reader, around: Surroundings, context: Context
+    name: str, service: Reader, declarations: Surroundings, context: Context
 ) -> tuple[ServiceSpec, CronJobSpec | None]:
-    """Return the service, and the cron job whose runs it describes, if it is one."""
+    """Return the service, and its cron job if it has a schedule."""
 
-    def container(key: str, one: Reader) -> ContainerSpec:
-        return read_container(key, one, around, context)
+    def container(key: str, section: Reader) -> ContainerSpec:
+        return read_container(key, section, declarations, context)
 
     spec = ServiceSpec(
         name=context.stored_name(name),
         task=TaskSpec(
             containers=[container(name, service)],
-            networks=read_attachments(service, around.networks, context),
+            networks=read_attachments(service, declarations.networks, context),
         ),
         endpoint=EndpointSpec(ports=read_ports(service, context)),
-        depends_on=read_dependencies(service, around.active_services, context),
+        depends_on=read_dependencies(service, declarations.active_services, context),
     )
     if service.text("network_mode") == "none":
         spec.task.containers[0].host.no_network = True
@@ -67,9 +67,9 @@ def read_service(
     cron = cron_section(service)
     if cron:
         make_job(service, spec)
-    read_extension(service, spec, around.services, container)
+    read_extension(service, spec, declarations.services, container)
     for key in ("profiles", "volumes_from"):
-        service.value(key)  # read with the file as a whole
-    service.pass_over(WITHOUT_EFFECT)
+        service.value(key)  # read by file.py
+    service.pass_over(IGNORED)
     service.done(REFUSED)
     return spec, read_cron_job(service, cron, spec) if cron else None
