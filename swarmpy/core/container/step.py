@@ -171,7 +171,7 @@ def wanted_stopped(task: Task) -> bool:
 
 def grace_of(container: ContainerSpec) -> float:
     """Return a container's stop grace period in seconds."""
-    return container.stop_grace_s or DEFAULT_GRACE_S
+    return container.stop_grace_s or (0.0 if container.no_stop_grace else DEFAULT_GRACE_S)
 
 
 def wait_for_mounts(task: Task, seen: Seen, now_ms: int) -> Step | None:

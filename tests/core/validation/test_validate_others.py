@@ -62,7 +62,7 @@ def test_networks(spec: NetworkSpec, fault: str) -> None:
 @pytest.mark.parametrize("make", [ConfigSpec, SecretSpec])
 def test_data_has_a_limit(make: type[ConfigSpec | SecretSpec]) -> None:
     validate_config(make(name="a", data=b"x" * DATA_MAX_BYTES))
-    with pytest.raises(InvalidInput, match="data: has 512001 bytes, expected at most 512000"):
+    with pytest.raises(InvalidInput, match="data: has 1048577 bytes, expected at most 1048576"):
         validate_config(make(name="a", data=b"x" * (DATA_MAX_BYTES + 1)))
 
 
@@ -135,8 +135,8 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             "networks[a].driver",
         ),
         (
-            StackSpec(name="shop", configs=[ConfigSpec(name="c", data=b"x" * 600_000)]),
-            "configs[c].data: has 600000 bytes",
+            StackSpec(name="shop", configs=[ConfigSpec(name="c", data=b"x" * 1_100_000)]),
+            "configs[c].data: has 1100000 bytes",
         ),
         (StackSpec(name="shop", secrets=[SecretSpec(name="")]), "secrets[].name: '' is not a name"),
         (

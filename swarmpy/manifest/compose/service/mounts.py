@@ -1,14 +1,18 @@
-"""Volumes of a service: "data:/var/lib", "./site:/www:ro", or a mapping."""
+"""Reads a service's mounts: `volumes` ("data:/var/lib" or a mapping), `tmpfs`, `volumes_from`."""
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Mapping
+from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.problems import nearest
 from swarmpy.manifest.reader import Reader, as_text
+from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import Fields, Place, Value
 from swarmpy.manifest.units import size_bytes
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -26,82 +30,108 @@ TYPES = {
     "tmpfs": MOUNT_TYPE_TMPFS,
     "ephemeral": MOUNT_TYPE_EPHEMERAL,
 }
-SHAPE = "[SOURCE:]TARGET[:ro|rw]"
-WITHOUT_EFFECT = {
+SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
+IGNORED_OPTIONS = {
     **dict.fromkeys(("cached", "consistent", "delegated"), "it is for Docker Desktop"),
-    **dict.fromkeys(("z", "Z"), "give files the label that SELinux asks for on the node"),
+    **dict.fromkeys(("z", "Z"), "set the SELinux label of the files on the node"),
 }
-KNOWN = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *WITHOUT_EFFECT}
-OF_BINDS = {
-    "recursive": "what is mounted below comes along",
-    "selinux": WITHOUT_EFFECT["z"],
+SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *IGNORED_OPTIONS}
+IGNORED_BIND_KEYS = {
+    "recursive": "submounts are always included",
+    "selinux": IGNORED_OPTIONS["z"],
 }
-DEFAULTS_OF_TMPFS = {"rw", "noexec", "nosuid", "nodev"}
-"""What the engine does anyway."""
+TMPFS_DEFAULTS = {"noexec", "nosuid", "nodev"}
+"""Options that the engine applies by default."""
 
 
 def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -> list[Mount]:
-    """Return the mounts; `volumes` maps the file's volume names to the swarm's."""
-    mounts = []
+    """Return the mounts of `volumes` and `tmpfs`, keeping the last one for each target.
+
+    `volumes` maps the volume names of the file to their swarm-wide names.
+    """
+    by_target: dict[str, tuple[Mount, Place, str]] = {}
     for path, item in service.items("volumes"):
         if isinstance(item, Fields):
             mount: Mount | None = _long(Reader(item, path, service.problems))
         else:
             mount = _short(item, path, service)
-        if mount is not None:
-            _resolve(mount, item.place, path, volumes, context)
-            mounts.append(mount)
-    mounts.extend(_tmpfs(text, service) for text in service.one_or_more("tmpfs"))
-    return mounts
+        if mount is None:
+            continue
+        target = _normalized(mount.target)
+        # An equivalent spelling such as /data/ is otherwise kept: changing it would restart tasks.
+        is_respelled = target in by_target and by_target[target][0].target != mount.target
+        if is_respelled or ".." in mount.target.split("/"):
+            mount.target = target
+        by_target[target] = mount, item.place, path
+    for mount, place, path in by_target.values():
+        _resolve(mount, place, path, volumes, context)
+    tmpfs = {_normalized(text.partition(":")[0]): text for text in service.one_or_more("tmpfs")}
+    mounts = [mount for mount, _, _ in by_target.values()]
+    return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
 
 
-def read_borrowed(service: Reader) -> dict[str, bool]:
-    """Return each service whose volumes `volumes_from` asks for -> whether to read them only."""
-    found = {}
+def _normalized(target: str) -> str:
+    return posixpath.normpath(re.sub("^/+", "/", target))
+
+
+def _read_volumes_from(service: Reader, services: Mapping[str, ContainerSpec]) -> dict[str, bool]:
+    """Return each service in `volumes_from` -> whether its volumes are mounted read-only."""
+    sources = {}
     for text in service.texts("volumes_from"):
         name, _, access = text.partition(":")
         if name == "container" or access not in {"", "ro", "rw"}:
-            service.fault("volumes_from", f"found {text!r}", "SERVICE[:ro|rw], of this file")
+            service.fault("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
+        elif name not in services:
+            service.fault("volumes_from", f"service {name!r} is not in this file")
         else:
-            found[name] = access == "ro"
-    return found
+            sources[name] = access == "ro"
+    return sources
 
 
-def lend(
-    name: str,
-    containers: Mapping[str, ContainerSpec],
-    borrowed: Mapping[str, Mapping[str, bool]],
-    above: tuple[str, ...] = (),
-) -> list[Mount]:
-    """Return the mounts of a service with those that it borrows, where it has none of its own."""
-    mounts = {mount.target: mount for mount in containers[name].mounts}
-    for other, is_read_only in borrowed.get(name, {}).items():
-        if other not in containers or other in above:
-            continue
-        for mount in lend(other, containers, borrowed, (*above, name)):
-            copied = Mount()
-            copied.CopyFrom(mount)
-            copied.read_only |= is_read_only
-            mounts.setdefault(mount.target, copied)
-    return list(mounts.values())
+def apply_volumes_from(
+    containers: Mapping[str, ContainerSpec], sections: Mapping[str, Reader], context: Context
+) -> None:
+    """Copy mounts along `volumes_from`. A service's own mount wins over one with its target."""
+    sources = {name: _read_volumes_from(section, containers) for name, section in sections.items()}
+    try:
+        order = list(TopologicalSorter(sources).static_order())
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        what = f"circular reference: {' -> '.join(cycle)}"
+        sections[cycle[0]].fault("volumes_from", what, remedy="remove one of them")
+        return
+    for name in filter(sources.get, order):
+        mounts = containers[name].mounts
+        targets = {_normalized(mount.target) for mount in mounts}
+        for source, is_read_only in sources[name].items():
+            context.budget.charge(sections[name].place, 5 * len(containers[source].mounts))
+            for mount in containers[source].mounts:
+                if _normalized(mount.target) not in targets:
+                    targets.add(_normalized(mount.target))
+                    mounts.append(mount)
+                    mounts[-1].read_only |= is_read_only
 
 
 def _tmpfs(text: str, service: Reader) -> Mount:
-    """Return the mount of "/run:size=64m,mode=755"."""
-    target, _, words = text.partition(":")
+    """Parse a `tmpfs` item such as "/run:size=64m,mode=755"."""
+    target, _, option_list = text.partition(":")
     mount = Mount(type=MOUNT_TYPE_TMPFS, target=target)
-    for word in filter(None, words.split(",")):
-        key, _, value = word.partition("=")
-        size, digits = size_bytes(value), set(value) <= set("01234567")
+    for option in filter(None, option_list.split(",")):
+        key, _, value = option.partition("=")
+        size = size_bytes(value)
         if key == "size" and size is not None:
             mount.tmpfs_bytes = size
-        elif key == "mode" and value and digits:
+        elif key == "mode" and re.fullmatch("0*[0-7]{1,4}", value):
             mount.tmpfs_mode = int(value, 8)
         elif key in {"size", "mode"}:
-            service.fault("tmpfs", f"found {word!r}", "size=64m or mode=1777")
-        elif word not in DEFAULTS_OF_TMPFS:
+            service.fault("tmpfs", f"found {option!r}", "size=64m or mode=1777")
+        elif option in {"ro", "rw"}:
+            mount.read_only = option == "ro"
+        elif option not in TMPFS_DEFAULTS:
             place, path = service.place_of("tmpfs"), service.path_of("tmpfs")
-            service.problems.warn(place, path, f"{word!r} has no effect: size and mode have")
+            service.problems.warn(
+                place, path, f"{option!r} has no effect: only size, mode and ro are supported"
+            )
     return mount
 
 
@@ -111,20 +141,26 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         return None
     parts = text.split(":")
     options = parts.pop().split(",") if len(parts) == 3 else []
-    if len(parts) > 2 or not all(parts) or not set(options) <= KNOWN:
-        service.problems.add(item.place, path, f"found {text!r}", SHAPE)
+    is_path = any(option.startswith("/") for option in options)  # as in C:/data:/data
+    if len(parts) > 2 or is_path or not all(parts) or re.match(r"[A-Za-z]:\\", text):
+        service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX)
         return None
-    for word in sorted(set(options) & WITHOUT_EFFECT.keys()):
-        why = WITHOUT_EFFECT[word]
-        service.problems.warn(item.place, path, f"{word!r} has no effect: {why}")
+    for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
+        reason = IGNORED_OPTIONS[option]
+        service.problems.warn(item.place, path, f"{option!r} has no effect: {reason}")
+    for option in sorted(set(options) - SHORT_OPTIONS - {""}):
+        service.problems.warn(item.place, path, f"unknown option {option!r} has no effect")
+    last_first = options[::-1]
     source = parts[0] if len(parts) == 2 else ""
     return Mount(
         type=MOUNT_TYPE_BIND if source.startswith((".", "/", "~")) else MOUNT_TYPE_VOLUME,
         source=source,
         target=parts[-1],
-        read_only="ro" in options,
+        read_only=next((option == "ro" for option in last_first if option in {"ro", "rw"}), False),
         no_copy="nocopy" in options,
-        propagation=next((word for word in options if word in PROPAGATIONS), ""),
+        propagation=next(
+            (option for option in last_first if option and option in PROPAGATIONS), ""
+        ),
     )
 
 
@@ -138,19 +174,19 @@ def _long(volume: Reader) -> Mount:
     tmpfs, bind, named = (volume.section(key) for key in ("tmpfs", "bind", "volume"))
     if tmpfs is not None:
         mount.tmpfs_bytes = tmpfs.size_bytes("size")
-        mount.tmpfs_mode = read_mode(tmpfs)
+        mount.tmpfs_mode = read_mode(tmpfs) or 0
         mount.in_memory = mount.type == MOUNT_TYPE_EPHEMERAL
         tmpfs.done()
     if bind is not None:
         mount.propagation = bind.text("propagation")
         mount.create = bind.boolean("create_host_path")
-        bind.pass_over(OF_BINDS)
+        bind.pass_over(IGNORED_BIND_KEYS)
         bind.done()
     if named is not None:
         mount.no_copy = named.boolean("nocopy")
-        named.pass_over({"labels": "give them to the volume itself"})
+        named.pass_over({"labels": "set them on the top-level volume"})
         named.done({"subpath": "mount the whole volume"})
-    volume.pass_over({"consistency": WITHOUT_EFFECT["consistent"]})
+    volume.pass_over({"consistency": IGNORED_OPTIONS["consistent"]})
     volume.done({"image": "copy its files into the service's own image"})
     return mount
 
@@ -158,18 +194,18 @@ def _long(volume: Reader) -> Mount:
 def _resolve(
     mount: Mount, place: Place, path: str, volumes: Mapping[str, str], context: Context
 ) -> None:
-    """Put in the swarm's volume name or the absolute path, or record what is wrong."""
+    """Validate a mount, and resolve its source to a swarm-wide volume name or an absolute path."""
     add = context.problems.add
     if not mount.target.startswith("/"):
         add(place, path, f"target {mount.target!r}", "an absolute path in the container")
     if mount.type == MOUNT_TYPE_BIND:
         if not mount.source:
             add(place, path, "a bind needs a source", "a path on the node")
-        mount.source = str(context.path(mount.source, place))
+        mount.source = from_system(str(context.path(mount.source, place)))
     elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
         if mount.source in volumes:
             mount.source = volumes[mount.source]
         else:
-            missing = f"add it under the file's volumes: {mount.source}: {{}}"
+            missing = f"add it to the top-level volumes: {mount.source}: {{}}"
             remedy = nearest(mount.source, volumes) or missing
             add(place, path, f"volume {mount.source!r} is not declared", remedy=remedy)
