@@ -3,165 +3,19 @@
 pysyncobj decides who votes for whom, which entries match, when something is committed, and
 what is applied next. Everything else that it would do is replaced: threads, sockets, pickle,
 its journal and snapshots, its way to send entries and to change members.
-
-What pysyncobj holds instead of its own journal, transport and nodes.
-
-A private copy of pysyncobj's core for each member, after a look that it is the one we read.
-
-pysyncobj keeps time and chance in module globals. So that several managers can live in one
-process, each on its own clock and seed, every member executes the module anew and sets the
-globals of that copy. `sys.modules` is never touched, so nothing leaks to anybody.
 """
 
 from __future__ import annotations
 
-import hashlib
-import importlib.util
-import socket
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
-from functools import lru_cache
-from importlib.machinery import ModuleSpec
-from pathlib import Path
-from types import ModuleType, SimpleNamespace
-from typing import Any, Final, NoReturn, Protocol
+from typing import Any, NoReturn, Protocol
 
-from pysyncobj.node import Node  # noqa: E402
-from pysyncobj.transport import Transport  # noqa: E402
-
-from swarmpy.errors import WrongState
+from swarmpy.raft.audited import private_copy
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.stand_ins import Journal, PeerNode, Wire
 from swarmpy.raft.storage.commands import Entry
 from swarmpy.raft.storage.log import RaftLog
-
-MODULE: Final = "pysyncobj.syncobj"
-AUDITED_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
-"""Of syncobj.py in pysyncobj 0.3.17: what adapter.py replaces, and relies on, is in there."""
-
-
-def private_copy(now: Callable[[], float]) -> ModuleType:
-    """Return a fresh copy of the module, with `now` for time and without chance or pickle.
-
-    Raises:
-        WrongState: the installed pysyncobj is not the audited one.
-    """
-    spec = _audited_spec()
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    replacements = {
-        "monotonicTime": now,
-        "random": SimpleNamespace(random=_forbidden),
-        "time": SimpleNamespace(sleep=_forbidden),
-        "pickle": SimpleNamespace(dumps=_forbidden, loads=_forbidden),
-        "createPoller": lambda _kind: SimpleNamespace(poll=lambda _timeout: None),
-    }
-    for name, value in replacements.items():
-        assert hasattr(module, name), name
-        setattr(module, name, value)
-    return module
-
-
-def check_sha256(source: bytes) -> None:
-    """Refuse any other source than the audited one. Raises WrongState."""
-    found = hashlib.sha256(source).hexdigest()
-    if found != AUDITED_SHA256:
-        raise WrongState(
-            f"{MODULE} is not the source that was audited (sha256 {found[:12]}...)",
-            remedy="install pysyncobj==0.3.17 from its wheel",
-        )
-
-
-@lru_cache(maxsize=1)
-def _audited_spec() -> ModuleSpec:
-    spec = importlib.util.find_spec(MODULE)
-    assert spec is not None
-    assert spec.origin is not None
-    check_sha256(Path(spec.origin).read_bytes())
-    return spec
-
-
-def _forbidden(*_args: object, **_options: object) -> NoReturn:
-    raise AssertionError("pysyncobj reached for chance, sleep or pickle, which it must not use")
-
-
-_inet_ntop = socket.inet_ntop
-
-
-# While it is imported it puts a function for Windows in its place, for the whole process.
-socket.inet_ntop = _inet_ntop
-
-
-class PeerNode(Node):  # type: ignore[misc]
-    """A node whose hash is the same in every process, so that sets of them keep one order."""
-
-    def __hash__(self) -> int:
-        return _stable_hash(self.id)
-
-
-@lru_cache(maxsize=1024)
-def _stable_hash(node_id: str) -> int:
-    return int.from_bytes(hashlib.blake2s(node_id.encode(), digest_size=7).digest())
-
-
-class CommitGate(Protocol):
-    """Who decides about commits."""
-
-    @property
-    def commit_index(self) -> int: ...
-
-    def commit_moved(self, index: int) -> None: ...
-
-
-class Journal:
-    """Our log as pysyncobj wants to see it: positions from 0, its own names."""
-
-    def __init__(self, log: RaftLog, gate: CommitGate) -> None:
-        self._log = log
-        self._gate = gate
-
-    def __len__(self) -> int:
-        return len(self._log.entries)
-
-    def __getitem__(self, position: Any) -> Any:
-        return self._log.entries[position]
-
-    def add(self, command: bytes, index: int, term: int) -> None:
-        self._log.append(command, index, term)
-
-    def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802 - pysyncobj's name
-        index = self._log.first_index + position
-        assert index > self._gate.commit_index, f"a leader would undo committed entry {index}"
-        self._log.cut_from(index)
-
-    def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802 - pysyncobj's name
-        self._gate.commit_moved(index)
-
-    def setCurrentTerm(self, term: int, voted_for: str | None) -> None:  # noqa: N802
-        self._log.set_ballot(term, voted_for)
-
-    def onOneSecondTimer(self) -> None:  # noqa: N802 - pysyncobj's name
-        pass
-
-
-class Wire(Transport):  # type: ignore[misc]
-    """Passes on the three kinds of message that pysyncobj still sends."""
-
-    ready = True
-
-    def __init__(self, send: Mapping[str, Callable[[str, Mapping[str, Any]], None]]) -> None:
-        super().__init__(None, None, [])
-        self._send = send
-
-    def send(self, node: Any, message: Mapping[str, Any]) -> bool:
-        self._send[message["type"]](node.id, message)
-        return True
-
-    def addNode(self, node: Any) -> None:  # noqa: N802 - pysyncobj's name
-        pass
-
-    def dropNode(self, node: Any) -> None:  # noqa: N802 - pysyncobj's name
-        pass
 
 
 class Role(IntEnum):

@@ -17,7 +17,7 @@ from typing import Any
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from swarmpy.raft.pysyncobj_adapter import private_copy
+from swarmpy.raft.audited import private_copy
 
 MEMBERSHIP = b"\x02"
 """What pysyncobj's commands about members begin with."""
