@@ -38,7 +38,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     VirtualAddress,
 )
-from swarmpy.pb.transaction_pb2 import Transaction
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_NEW,
@@ -94,7 +94,7 @@ def test_a_task_is_not_created_when_its_service_changed_meanwhile(fate: str) -> 
     world = World()
     tx = Editor(world.store.view)
     perform(tx, [CreateTask(Task(service_id="s1"))], world.ids, NOW_MS)
-    late = Transaction.FromString(tx.entry("late", NOW_MS))
+    late = TransactionEntry.FromString(tx.entry("late", NOW_MS))
     other = Editor(world.store.view)
     if fate == "changed":
         with other.services.edit("s1") as row:
