@@ -1,1 +1,1 @@
-"""How managers agree: pysyncobj behind a log, a transport and snapshots of our own."""
+"""Raft consensus: pysyncobj's core with SwarmPy's own write-ahead log, transport and snapshots."""

@@ -1,8 +1,8 @@
-"""A follower's append that never takes back what already matches.
+"""Keeps a follower from truncating entries that already match the leader's.
 
-pysyncobj cuts the log after the entry a leader names, even when what it cuts is the same as
-what the leader sends. A repeated or delayed append would so undo entries that this follower
-has acknowledged. Here an append is reduced to what it really adds before pysyncobj sees it:
+pysyncobj truncates the log after the append's previous entry, even if the truncated entries equal
+the new ones. A duplicate or delayed append could then remove entries that this follower has
+acknowledged. Each append is therefore reduced to its new entries before pysyncobj sees it:
 
     log        1 2 3 4 5 6
     append       2 3 4          matches, adds nothing  -> "after 6, nothing"; verified to 4
@@ -20,7 +20,7 @@ from swarmpy.raft.storage.log import RaftLog
 
 @dataclass(frozen=True, slots=True)
 class Append:
-    """Entries that are to follow `prev_index`; consecutive, checked on receipt."""
+    """Entries that follow `prev_index`. They are checked on receipt to be consecutive."""
 
     prev_index: int
     prev_term: int
@@ -33,10 +33,11 @@ class Append:
 
 
 def without_truncation(log: RaftLog, append: Append) -> tuple[Append, int]:
-    """Return what an append adds to a log, and up to where both are then known to be equal.
+    """Return the append reduced to its new entries, and the index up to which the logs match.
 
-    The commit index is lowered to that: an append says nothing about entries behind it.
-    When `prev_index` does not match, the append comes back as it is, to be rejected.
+    The commit index is capped at that index, because an append proves nothing about later entries.
+    If `prev_index` does not match, the entries are left as they are and the append will be
+    rejected.
     """
     append = _above_base(log, append)
     verified = append.last_index
@@ -53,9 +54,9 @@ def without_truncation(log: RaftLog, append: Append) -> tuple[Append, int]:
 
 
 def where_to_go_on(log: RaftLog, append: Append, commit_index: int) -> int:
-    """Return the index a leader should send from after this append was rejected.
+    """Return the index from which the leader should retry after a rejected append.
 
-    A whole term is skipped at once, but nothing that is committed is asked for again.
+    Skips the whole conflicting term, but never goes back to committed entries.
     """
     if append.prev_index > log.last_index:
         return log.last_index + 1
@@ -67,7 +68,7 @@ def where_to_go_on(log: RaftLog, append: Append, commit_index: int) -> int:
 
 
 def _above_base(log: RaftLog, append: Append) -> Append:
-    """Drop entries that a snapshot holds: they are committed, so they match."""
+    """Drop entries covered by the snapshot. They are committed, so they match."""
     base = log.first_index
     if append.prev_index >= base:
         return append
@@ -76,7 +77,7 @@ def _above_base(log: RaftLog, append: Append) -> Append:
 
 
 def _known(log: RaftLog, entries: list[Entry]) -> int:
-    """Return how many leading entries the log holds already."""
+    """Return the number of leading entries that are already in the log."""
     for position, (_, index, term) in enumerate(entries):
         if log.term_at(index) != term:
             return position

@@ -1,8 +1,8 @@
-"""A private copy of pysyncobj's core for each member, after a look that it is the one we read.
+"""Loads a private copy of pysyncobj's core for each member, after verifying its checksum.
 
-pysyncobj keeps time and chance in module globals. So that several managers can live in one
-process, each on its own clock and seed, every member executes the module anew and sets the
-globals of that copy. `sys.modules` is never touched, so nothing leaks to anybody.
+pysyncobj gets time and randomness from module globals. To let several managers share a process,
+each with its own clock and seed, every member executes the module again and sets the globals of its
+copy. `sys.modules` is not modified, so other importers are unaffected.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from swarmpy.errors import WrongState
 
 MODULE: Final = "pysyncobj.syncobj"
 AUDITED_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
-"""Of syncobj.py in pysyncobj 0.3.17: what adapter.py replaces, and relies on, is in there."""
+"""SHA-256 of syncobj.py in pysyncobj 0.3.17, whose internals pysyncobj_adapter.py relies on."""
 
 
 def private_copy(now: Callable[[], float]) -> ModuleType:
-    """Return a fresh copy of the module, with `now` for time and without chance or pickle.
+    """Return a new copy of the module that uses `now` and cannot use random, sleep or pickle.
 
     Raises:
-        WrongState: the installed pysyncobj is not the audited one.
+        WrongState: the installed pysyncobj is not the audited version.
     """
     spec = _audited_spec()
     assert spec.loader is not None
@@ -47,7 +47,7 @@ def private_copy(now: Callable[[], float]) -> ModuleType:
 
 
 def check_sha256(source: bytes) -> None:
-    """Refuse any other source than the audited one. Raises WrongState."""
+    """Raise WrongState unless `source` is the audited source."""
     found = hashlib.sha256(source).hexdigest()
     if found != AUDITED_SHA256:
         raise WrongState(
@@ -66,4 +66,4 @@ def _audited_spec() -> ModuleSpec:
 
 
 def _forbidden(*_args: object, **_options: object) -> NoReturn:
-    raise AssertionError("pysyncobj reached for chance, sleep or pickle, which it must not use")
+    raise AssertionError("pysyncobj must not use random, sleep or pickle")

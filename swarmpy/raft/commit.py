@@ -1,4 +1,4 @@
-"""How far the log is committed: what a majority of the members holds durably."""
+"""Computes the commit index: the highest entry that is durable on a majority of members."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def quorum_size(members: Collection[str]) -> int:
 def commit_up_to(
     log: RaftLog, term: int, durable: Mapping[str, int], wanted: int, committed: int
 ) -> int:
-    """Return how far the leader of `term` may commit, at most `wanted`.
+    """Return the highest index, up to `wanted`, that the leader of `term` may commit.
 
-    Only an entry of its own term commits what is before it: an older entry may be held by a
-    majority and still be overwritten. Source: Ongaro, Ousterhout 2014, section 5.4.2.
+    A leader commits only through an entry of its own term, because an older entry can be stored on
+    a majority and still be overwritten. Source: Ongaro, Ousterhout 2014, section 5.4.2.
     """
     index = min(wanted, quorum_index(log.members, durable))
     if index > committed and log.term_at(index) == term:

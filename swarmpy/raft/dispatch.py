@@ -1,9 +1,8 @@
-"""Brings each frame to whom it concerns, after the rules that hold for all of them.
+"""Applies Raft's term rules to each received frame and routes it to its handler.
 
-- What a leader says in an older term is answered with the newer term; in a newer term it is
-  followed.
-- An answer from a newer term ends this member's lead or candidacy; an old answer is ignored.
-- Asking (votes, pre-votes) changes nothing before it is decided on.
+- A leader's frame from an older term is rejected with the current term. A newer term is adopted.
+- A reply from a newer term makes this member step down. A reply from an older term is ignored.
+- A vote or pre-vote request changes no state before its handler has evaluated it.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ ANSWERS = frozenset(
 
 
 class Dispatch:
-    """OSError of the log goes through: what it hindered has then not been said."""
+    """Routes frames. An OSError from the log propagates, and the pending reply is not sent."""
 
     def __init__(
         self,
@@ -79,7 +78,7 @@ class Dispatch:
             return False
         if term > self._core.term:
             self._core.adopt_term(term)
-        assert self._core.role is not Role.LEADER, f"{peer} leads in term {term} too"
+        assert self._core.role is not Role.LEADER, f"{peer} is also leader in term {term}"
         self._elections.heard_leader()
         return True
 

@@ -1,15 +1,16 @@
-"""Who may disturb a leader: nobody that could not win, and nobody while it is heard.
+"""Pre-vote and leader stickiness, which keep members from disrupting a healthy leader.
 
-pysyncobj counts votes; what it lacks is here. A member that hears no leader first asks who
-would vote for it (pre-vote) and raises its term only with a majority behind it, so a manager
-that comes back from a partition or a long pause deposes nobody. Members that hear a leader
-ignore candidates (stickiness), unless the leader itself sent them. A leader whose link broke is
-not waited for as long as one that is silent: most likely its process is gone. If it is not,
-those whose links hold still hear it and refuse.
-Source: Ongaro 2014, sections 4.2.3 and 9.6.
+pysyncobj only counts votes. A member that has lost contact with the leader first runs a pre-vote
+and increments its term only if a majority would vote for it. A manager that returns from a
+partition or a long pause therefore cannot depose the leader. Members in contact with a leader
+ignore candidates (stickiness), except during a leadership transfer.
+
+A broken link to the leader shortens the election timeout, because its process has most likely
+exited. If it has not, the members that are still connected to it reject the pre-vote. Source:
+Ongaro 2014, sections 4.2.3 and 9.6.
 
 A member whose disk is full declines a leadership transfer and lets the others campaign first. It
-campaigns only if they elect nobody, since it may be the only member with a complete log.
+campaigns only if they elect no leader, since it may be the only member with a complete log.
 """
 
 from __future__ import annotations
@@ -33,13 +34,13 @@ from swarmpy.raft.storage.log import RaftLog
 
 NEVER = float("inf")
 AT_ONCE = float("-inf")
-"""Tells the core to campaign in this very turn."""
+"""Election deadline that makes the core campaign in the current step."""
 FULL_DISK_TIMEOUTS = 4
 """Election timeouts that a member with a full disk skips before it campaigns."""
 
 
 class Elections:
-    """One member's part in elections. `core` is set once, right after both are made."""
+    """One member's election logic. `core` is assigned once, after both are constructed."""
 
     core: Core
 
@@ -62,26 +63,26 @@ class Elections:
         self._now = now
         self._heard_at = AT_ONCE
         self._broken: set[str] = set()
-        """Peers whose links broke and have not come back."""
+        """Peers whose links are down."""
         self._doubted: str | None = None
-        """The leader whose broken link the next election was brought forward for."""
+        """The leader whose broken link has already shortened the election timeout."""
         self._round = 0
         self._granted: set[str] | None = None
-        """Who would vote for this member; None while it does not ask."""
+        """The members that granted a pre-vote, or None if no pre-vote is in progress."""
         self._voters: set[str] = set()
         self._sent_by_leader = False
         self._skipped = 0
-        """Election timeouts skipped because of a full disk since a leader was last heard."""
+        """Election timeouts skipped because of a full disk since the last leader contact."""
         self._polled: set[str] = set()
-        """Followers that answered the latest poll."""
+        """Followers that replied to the latest poll."""
         self._poll_round = 0
 
     def timeout_s(self) -> float:
-        """Return a random wait before the next election."""
+        """Return a randomized election timeout."""
         return self._rng.uniform(self._settings.election_min_s, self._settings.election_max_s)
 
     def hears_leader(self) -> bool:
-        """Say whether a leader is alive as far as this member can tell."""
+        """Return whether this member is the leader or is in recent contact with one."""
         if self.core.role is Role.LEADER:
             return True
         lately = self._now() - self._heard_at < self._settings.election_min_s
@@ -89,25 +90,25 @@ class Elections:
         return lately and leader is not None and leader not in self._broken
 
     def link_changed(self, peer: str, *, up: bool) -> None:
-        """Take note that a link came or broke; `tick` draws the conclusions."""
+        """Record that a link went up or down. `tick` acts on it."""
         if up:
             self._broken.discard(peer)
         else:
             self._broken.add(peer)
 
     def heard_leader(self) -> None:
-        """Take note of a frame from the leader of the current term."""
+        """Record a frame from the leader of the current term."""
         self._heard_at = self._now()
         self._skipped = 0
         self._granted = None
         self._sent_by_leader = False
 
     def wait(self) -> None:
-        """Give others a full timeout before the next try."""
+        """Restart the election timer with a full timeout."""
         self.core.hold_election_at(self._now() + self.timeout_s())
 
     def tick(self) -> None:
-        """Ask for pre-votes when no leader was heard for too long."""
+        """Start a pre-vote if the election timeout has elapsed."""
         if self.core.role is Role.LEADER:
             return
         if not self._may_lead:
@@ -132,7 +133,7 @@ class Elections:
         return self._full_disk.is_full and not is_alone and self._skipped < FULL_DISK_TIMEOUTS
 
     def _doubt_lost_leader(self) -> None:
-        """Bring the election forward, once for each time that the leader's link breaks."""
+        """Shorten the election timeout, once each time the link to the leader breaks."""
         leader = self.core.leader_id
         if leader not in self._broken:
             self._doubted = None
@@ -144,14 +145,15 @@ class Elections:
 
     @property
     def _may_lead(self) -> bool:
-        """Say whether this member votes, or did until a removal that is not committed yet: it
-        may be the only one that has the removal in its log. Source: Ongaro 2014, section 4.2.2.
+        """Whether this member is a voter, or its removal is not committed yet.
+
+        It may be the only member whose log has the removal. Source: Ongaro 2014, section 4.2.2.
         """
         if self._node_id in self._log.members:
             return True
         return self._node_id in self._log.members_at(self.core.commit_index)
 
-    # --- asking
+    # --- as a candidate
 
     def _ask_all(self) -> None:
         self.wait()
@@ -169,10 +171,10 @@ class Elections:
         self._campaign_with_quorum()
 
     def poll_followers(self) -> set[str]:
-        """Ask which followers have disk space; the returned set grows as they answer.
+        """Poll for followers with disk space. The returned set grows as they reply.
 
-        The poll is a pre-vote request for the leader's own term. Every version refuses it and
-        changes no state, but a follower whose disk is full does not answer at all.
+        The poll is a pre-vote request for the leader's own term. Every version rejects it and
+        changes no state, but a follower whose disk is full does not reply at all.
         """
         self._round += 1
         self._granted, self._polled, self._poll_round = None, set(), self._round
@@ -199,17 +201,16 @@ class Elections:
             self.core.hold_election_at(AT_ONCE)
 
     def timeout_now(self, peer: str) -> None:
-        """Campaign because the leader itself wants to hand over."""
+        """Campaign immediately, because the leader is transferring leadership to this member."""
         is_asked = peer == self.core.leader_id and self._node_id in self._log.members
         if is_asked and self._full_disk.has_room():
             self._sent_by_leader = True
             self.core.hold_election_at(AT_ONCE)
 
     def ask_for_vote(self, peer: str) -> None:
-        """Send what the core wants sent: the term has been raised, the own vote is durable.
+        """Send a vote request for the core, after the new term and its own vote are durable.
 
-        The core counts that vote always; `vote_reply` sees to it that it does not matter where
-        this member has no vote.
+        The core always counts its own vote. `vote_reply` compensates if this member is not a voter.
         """
         self._voters = set()
         request = RaftVoteRequest(
@@ -230,10 +231,10 @@ class Elections:
             for voter in sorted(self._voters):
                 self.core.count_vote(voter, term)
 
-    # --- being asked
+    # --- as a voter
 
     def pre_vote_request(self, peer: str, term: int, request: RaftPreVoteRequest) -> None:
-        """Say whether this member would vote for a peer; nothing changes by it."""
+        """Reply whether this member would vote for the peer. Changes no state."""
         is_poll = peer == self.core.leader_id and term == self.core.term
         if is_poll and not self._full_disk.has_room():
             return
@@ -256,6 +257,6 @@ class Elections:
         self.core.consider_vote(peer, term, (request.last_index, request.last_term))
 
     def grant_vote(self, peer: str) -> None:
-        """Send the vote that the core has given, which is durable by now."""
+        """Send a vote that the core has granted and that is already durable."""
         frame = RaftFrame(term=self.core.term, vote_reply=RaftVoteReply())
         self._send(peer, frame.SerializeToString())

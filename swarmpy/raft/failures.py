@@ -1,4 +1,4 @@
-"""What callbacks raise, for the task that answers for them: a loop would only log it."""
+"""Passes exceptions from event loop callbacks to a task. The loop itself would only log them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from types import TracebackType
 
 
 class Failures:
-    """`with failures:` in callbacks; `raise_first` in a task. The first failure is the one told."""
+    """Use `with failures:` in callbacks and `raise_first` in a task. Keeps the first error."""
 
     def __init__(self) -> None:
         self._failed = asyncio.Event()
@@ -18,7 +18,7 @@ class Failures:
         return self._first is None
 
     async def raise_first(self) -> None:
-        """Wait until something fails, and raise that."""
+        """Wait for the first failure and raise it."""
         await self._failed.wait()
         assert self._first is not None
         raise self._first

@@ -1,4 +1,4 @@
-"""What a member does for its leader: take entries, and acknowledge those that are durable."""
+"""The follower side of replication: accepts entries and acknowledges them once durable."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ log = structlog.get_logger()
 
 @dataclass(slots=True)
 class _Held:
-    """An acknowledgement that waits for the disk."""
+    """An acknowledgement that is waiting for a disk sync."""
 
     leader: str
     term: int
     match_index: int
     told_index: int
-    """Acknowledged already; more is said when the disk gets further."""
+    """The index acknowledged so far. It advances as more entries become durable."""
 
 
 class Follower:
-    """Frames given to it are of the current term: the member has seen to that."""
+    """Handles frames from the leader. The caller ensures that they are of the current term."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class Follower:
             self.confirm(leader, min(verified, self._log.durable_index))
 
     def acknowledge(self) -> None:
-        """Tell the leader about entries that have become durable."""
+        """Acknowledge the entries that have become durable."""
         held = self._held
         if held is None:
             return
@@ -83,15 +83,15 @@ class Follower:
             self._held = None
 
     def confirm(self, leader: str, match_index: int) -> None:
-        """Say that everything up to an entry is durable here and as it is at the leader."""
+        """Report that the log is durable and matches the leader's up to `match_index`."""
         self._reply(leader, RaftAppendReply(success=True, match_index=match_index))
 
     def refuse(self, leader: str) -> None:
-        """Tell a leader of an older term that its time is over."""
+        """Reject a leader of an older term, which makes it step down."""
         self._reply(leader, RaftAppendReply(success=False))
 
     def chunk(self, leader: str, chunk: RaftSnapshotChunk) -> None:
-        """Take a piece of a snapshot and ask for the next one."""
+        """Accept a snapshot chunk and request the next one."""
         self._core.hear_leader(leader, self._core.term)
         index = chunk.header.index
         if index <= self._core.applied_index:

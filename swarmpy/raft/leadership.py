@@ -1,4 +1,4 @@
-"""Tells who leads, now and after every change."""
+"""Publishes the current leader and every leadership change to watchers."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from collections.abc import AsyncIterator
 from swarmpy.interfaces import Leadership
 
 REMEMBERED = 64
-"""Changes that a slow watcher may be behind; it misses the oldest of more, never the newest."""
+"""Changes queued for a slow watcher. Beyond that, the oldest are dropped, never the newest."""
 
 
 class LeadershipWatch:
-    """Holds what is true now, and a queue for each watcher."""
+    """Holds the current leadership and a queue for each watcher."""
 
     def __init__(self, term: int) -> None:
         self.now = Leadership(term=term, leader_id=None, is_self=False)
         self._watchers: dict[asyncio.Event, deque[Leadership]] = {}
 
     def publish(self, leadership: Leadership) -> bool:
-        """Tell every watcher; False when nothing has changed."""
+        """Notify all watchers. Returns False if nothing has changed."""
         if leadership == self.now:
             return False
         self.now = leadership
@@ -30,7 +30,7 @@ class LeadershipWatch:
         return True
 
     async def watch(self) -> AsyncIterator[Leadership]:
-        """Yield what holds now, then every change."""
+        """Yield the current leadership, then every change."""
         event = asyncio.Event()
         changes = deque([self.now], maxlen=REMEMBERED)
         self._watchers[event] = changes

@@ -11,7 +11,6 @@ Source: Ongaro 2014, section 3.10.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
 import structlog
 
@@ -46,12 +45,12 @@ class Handover:
         await self._transfer()
         if self._leads():
             raise Unavailable(
-                "no other manager could take over the lead",
+                "no other manager could take over leadership",
                 remedy="check that the other managers are up and have disk space, then repeat",
             )
 
     async def run(self) -> None:
-        """Transfer leadership whenever this member leads with a full disk, until cancelled."""
+        """Transfer leadership whenever this member is the leader with a full disk, until cancelled."""
         member = self._member
         refused_in_term = 0
         while True:
@@ -77,7 +76,8 @@ class Handover:
 
     async def _poll_and_hand_over(self) -> None:
         member = self._member
-        # With a full disk the poll may fail for a long time; writes get their error meanwhile.
+        # With a full disk the poll can fail for a long time, so keep rejecting writes instead of
+        # pausing.
         member.proposals.paused = not member.full_disk.is_full
         try:
             if candidates := await self._candidates():
@@ -93,7 +93,10 @@ class Handover:
         if len(member.log.members.keys() - {member.node_id}) < needed:
             return set()
         answered = member.elections.poll_followers()
-        if not await self._until(lambda: len(answered) >= needed, self._settings.election_min_s):
+        timeout_s = self._settings.election_min_s
+        if not await member.poll_while_leader(
+            lambda: len(answered) >= needed, self._clock, timeout_s
+        ):
             return set()
         return answered
 
@@ -105,7 +108,9 @@ class Handover:
             has_all = best is not None and replication.durable()[best] == member.log.last_index
             return best if has_all else None
 
-        await self._until(lambda: successor() is not None, self._settings.election_min_s)
+        await member.poll_while_leader(
+            lambda: successor() is not None, self._clock, self._settings.election_min_s
+        )
         peer = successor()
         if peer is None:
             return
@@ -113,16 +118,9 @@ class Handover:
             fields = member.full_disk.fields
             log.warning("raft_leadership_transfer", **fields, to=peer, reason="its disk is full")
         replication.hand_over(peer, member.core.term)
-        await self._until(lambda: not self._leads(), self._settings.election_max_s)
+        await member.poll_while_leader(
+            lambda: not self._leads(), self._clock, self._settings.election_max_s
+        )
 
     def _leads(self) -> bool:
         return self._member.core.role is Role.LEADER
-
-    async def _until(self, condition: Callable[[], bool], limit_s: float) -> bool:
-        """Poll a condition; False once the time is up or this member no longer leads."""
-        end = self._clock.monotonic() + limit_s
-        while not condition():
-            if not self._leads() or self._clock.monotonic() >= end:
-                return False
-            await self._clock.sleep(self._settings.tick_s)
-        return True

@@ -1,8 +1,8 @@
-"""Tells a member from one that lost its disk: each log has an id of its own, made by chance.
+"""Detects members that lost their disk, using a random id for each Raft log.
 
-Every frame carries its sender's. A member whose disk was wiped, or that is run twice, has forgotten
-votes it gave and entries it acknowledged; so nothing that it says counts, under the id of a
-member, until it was removed and has joined anew.
+Every frame carries its sender's log id. A member whose disk was wiped, or that runs twice, has lost
+the votes and entries that it acknowledged. Its frames are ignored until it has been removed and has
+rejoined.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = structlog.get_logger()
 
 
 class LogIds:
-    """What the membership says, held against what is heard."""
+    """Compares the log ids in received frames with those recorded in the membership."""
 
     def __init__(self, node_id: str, raft_log: RaftLog) -> None:
         self._node_id = node_id
@@ -30,13 +30,13 @@ class LogIds:
         self._mark = RaftFrame(log_id=raft_log.log_id).SerializeToString()
 
     def marking(self, send: Send) -> Send:
-        """Return `send` for frames that lack this member's log id: a message may be written in
-        pieces.  Source: protobuf.dev/programming-guides/encoding, "Last One Wins".
+        """Wrap `send` to append this member's log id, which works because protobuf merges
+        concatenated messages. Source: protobuf.dev/programming-guides/encoding, "Last One Wins".
         """
         return lambda peer, frame: send(peer, frame + self._mark)
 
     def believes(self, peer: str, frame: RaftFrame) -> bool:
-        """Return whether a frame comes from the log that its sender is a member with."""
+        """Record a frame's log id and return whether it matches the sender's membership."""
         self._heard[peer] = frame.log_id
         voter = self._log.members.get(peer)
         if voter is None or voter.log_id in {0, frame.log_id}:
@@ -48,15 +48,15 @@ class LogIds:
         return False
 
     def has_lost(self, peer: str) -> bool:
-        """Return whether a member speaks with another log than it joined with."""
+        """Return whether a member uses a different log than the one it joined with."""
         return peer in self._refused
 
     def of(self, peer: str) -> int:
-        """Return the log id that was heard from a node last; 0 when none was."""
+        """Return the last log id received from a node, or 0."""
         return self._heard.get(peer, 0)
 
     def noted(self, members: Members) -> Members:
-        """Return the members with the ids that are lacking, as far as they were heard."""
+        """Return the members with missing log ids filled in from received frames."""
         return {
             node_id: voter if voter.log_id else replace(voter, log_id=self.of(node_id))
             for node_id, voter in members.items()

@@ -1,10 +1,10 @@
-"""One member of the quorum, taking turns: everything Raft happens inside `turn`.
+"""One Raft member as a synchronous state machine. All Raft logic runs inside `step`.
 
     frames from peers ─┐
-    proposals, reads  ─┼─> turn: receive, elect, append, commit, apply, send, write ─> wait
+    proposals, reads  ─┼─> step: receive, elect, append, commit, apply, send, write ─> wait
     time, durability  ─┘
 
-It awaits nothing and knows no tasks: `RaftNode` gives it turns and does the slow work.
+A step never awaits or starts tasks. `RaftNode` schedules the steps and does the slow work.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.errors import NotLeader
-from swarmpy.interfaces import Leadership, PeerNetwork, StateMachine
+from swarmpy.interfaces import Clock, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.commit import commit_up_to
 from swarmpy.raft.dispatch import Dispatch
 from swarmpy.raft.elections import Elections
@@ -43,9 +43,9 @@ log = structlog.get_logger()
 
 
 class Member:
-    """Implements `adapter.CoreOwner`. The log must be recovered before."""
+    """Implements `pysyncobj_adapter.CoreOwner`. The log must already be recovered."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - it takes what it needs
+    def __init__(  # noqa: PLR0913, PLR0917 - dependencies are injected
         self,
         node_id: str,
         raft_log: RaftLog,
@@ -59,7 +59,7 @@ class Member:
         on_snapshot: Callable[[str, Snapshot], None],
         sync: Callable[[], None],
     ) -> None:
-        """`sync` is called when something was written that has to become durable."""
+        """`sync` is called after a write that must be made durable."""
         self.node_id = node_id
         self.log = raft_log
         self._machine = machine
@@ -92,10 +92,10 @@ class Member:
         self._send = send
         self._sync = sync
 
-    # --- what others tell it
+    # --- inputs
 
     def begin(self, snapshot: Snapshot | None) -> None:
-        """Start from what was recovered. The only member elects itself without waiting."""
+        """Start from the recovered state. A sole member elects itself immediately."""
         if snapshot is not None:
             self._machine.restore(snapshot.state)
             self.core.rest_on(snapshot.index)
@@ -104,7 +104,7 @@ class Member:
             self.core.hold_election_at(self._now)
 
     def deliver(self, peer: str, frame: bytes) -> None:
-        """Keep a frame for the next turn."""
+        """Queue a frame for the next step."""
         if len(self._inbox) < self._settings.inbox_frames:
             self._inbox.append((peer, frame))
 
@@ -113,7 +113,7 @@ class Member:
         self.elections.link_changed(peer, up=up)
 
     def install(self, leader: str, snapshot: Snapshot) -> None:
-        """Become what a leader's snapshot says; it is durable here."""
+        """Install a snapshot from the leader, which is already durable on this member."""
         if self.core.role is Role.LEADER:
             return
         if snapshot.index > self.core.applied_index:
@@ -127,7 +127,7 @@ class Member:
         self._follower.confirm(leader, min(snapshot.index, self.log.durable_index))
 
     async def snapshot(self) -> Snapshot:
-        """Return the state as it is when this is called; what is applied later is not in it."""
+        """Return a snapshot of the current state. Entries applied later are not included."""
         index = self.core.applied_index
         term = self.log.term_at(index)
         members = self.log.members_at(index)
@@ -135,29 +135,29 @@ class Member:
         return Snapshot(index, term, members, await self._machine.snapshot())
 
     def snapshot_saved(self, snapshot: Snapshot) -> None:
-        """Forget what a durable snapshot holds, but for the last entries."""
+        """Compact the log up to a durable snapshot, keeping the last `snapshot_keep` entries."""
         self.log.rest_on(snapshot.index, snapshot.members)
         keep_from = snapshot.index - self._settings.snapshot_keep
         self.log.forget_below(max(self.log.first_index, keep_from))
 
-    # --- the turn
+    # --- the step
 
     def turn(self, now: float) -> None:
-        """Do everything there is to do.
+        """Process all pending input.
 
         Raises:
-            OSError: the disk is broken.
+            OSError: the disk has failed.
         """
         self._now = now
         while self._inbox:
             self._receive(*self._inbox.popleft())
         if self.core.role is not Role.LEADER:
-            self._write()  # first of all: a leader waits for it
+            self._write()  # first, because the leader is waiting for this write
             with self.full_disk:
                 self.elections.tick()
         self._append_proposals()
         if self.core.commit():
-            # Before what is committed is applied: followers wait for it.
+            # Send before applying committed entries, because followers are waiting.
             self.replication.send_new(self.core.term, self.core.commit_index)
         with self.full_disk:
             self.core.tick()
@@ -180,7 +180,7 @@ class Member:
             self._sync()
 
     def became_durable(self) -> bool:
-        """Acknowledge what is durable now; say whether a turn could commit by it."""
+        """Acknowledge newly durable entries. Return whether a step could now commit more."""
         if self.core.role is Role.LEADER:
             committed = self.core.commit_index
             return self.may_commit(self.log.last_index, committed) > committed
@@ -188,22 +188,22 @@ class Member:
         return False
 
     def tick(self, now: float) -> None:
-        """Do what is due now and then; `turn` follows."""
+        """Run periodic work. The caller follows it with `step`."""
         self._now = now
         self.reachable.ping_if_due(self.voters.others, self.core.term, now)
 
     @property
     def has_untold(self) -> bool:
-        """Followers were not told yet that the whole log is committed."""
+        """Whether some follower has not been sent a commit index that covers the whole log."""
         return not self.replication.has_told(self.log.last_index)
 
     def tell_commit(self, index: int) -> None:
-        """Tell followers what is committed, unless frames have told them of `index` meanwhile."""
+        """Send the commit index to followers, unless appends have already carried `index`."""
         if not self.replication.has_told(index):
             self.replication.tell_commit(self.core.term, self.core.commit_index)
 
     def publish(self) -> None:
-        """Tell who leads, if that has changed."""
+        """Publish the leadership if it has changed."""
         was, core = self.leadership.now, self.core
         term, leader, leads = core.term, core.leader_id, core.leads_fully
         if (term, leader, leads) != (was.term, was.leader_id, was.is_self):
@@ -211,18 +211,29 @@ class Member:
             log.info("raft_leadership", node=self.node_id, term=term, leader=leader, is_self=leads)
 
     def stop(self) -> None:
-        """End everything that waits; nothing is sent or written any more."""
+        """Fail all pending proposals and reads. Nothing is sent or written afterwards."""
         self._end_lead()
         self.leadership.publish(Leadership(self.core.term, None, is_self=False))
 
     @property
     def leader_address(self) -> str:
-        """Where the leader is, "" when that is not known."""
+        """The leader's address, or "" if it is unknown."""
         leader = self.core.leader_id
         voter = self.log.members.get(leader) if leader else None
         return voter.address if voter else ""
 
-    # --- what the core asks for
+    async def poll_while_leader(
+        self, condition: Callable[[], bool], clock: Clock, timeout_s: float
+    ) -> bool:
+        """Wait for a condition between steps. Return False on timeout or loss of leadership."""
+        deadline = clock.monotonic() + timeout_s
+        while not condition():
+            if self.core.role is not Role.LEADER or clock.monotonic() >= deadline:
+                return False
+            await clock.sleep(self._settings.tick_s)
+        return True
+
+    # --- CoreOwner
 
     def now(self) -> float:
         return self._now
@@ -261,7 +272,7 @@ class Member:
             self._end_lead()
             self.elections.wait()
 
-    # --- inside
+    # --- internals
 
     def _receive(self, peer: str, data: bytes) -> None:
         heard = parse(data)
@@ -282,7 +293,7 @@ class Member:
             self.voters.adopt()
 
     def _lead(self) -> None:
-        """See to reads, and step down once this member's removal is committed."""
+        """Serve pending reads, and step down once this member's removal is committed."""
         if self.core.role is not Role.LEADER:
             return
         self.reads.send_probes(self.log.members)

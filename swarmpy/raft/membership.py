@@ -1,11 +1,11 @@
-"""Changes who votes, one member at a time.
+"""Single-server membership changes.
 
-    add:     teach ──> caught up ──> entry with the new members ──> committed
-    remove:  entry without it ──> committed ──> teach until it knows ──> let go
+    add:     replicate as a learner ──> caught up ──> membership entry ──> committed
+    remove:  membership entry ──> committed ──> replicate until it has that entry ──> disconnect
 
-An addition counts towards the quorum only when the newcomer has the log, so a newcomer that
-never answers stops nobody. Two changes at once could make two majorities that do not meet;
-one at a time cannot. Source: Ongaro 2014, chapter 4.
+A new member counts towards the quorum only once it has caught up, so one that never responds does
+not block the others. Two concurrent changes could create two disjoint majorities; one change at a
+time cannot. Source: Ongaro 2014, chapter 4.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.commands import Members, Voter, membership
 
 NEARLY = 64
-"""Entries that a newcomer may lack when it becomes a voter. Raised: the first commits with it
-take longer; lowered: under load it may never get in."""
+"""Entries that a learner may be behind when it becomes a voter. A higher value slows the first
+commits after the change. With a lower one, it may never catch up under load.
+"""
 
 
 class Membership:
-    """All of it raises NotLeader where this member does not lead fully."""
+    """Adds and removes voters. Raises NotLeader unless this member is an established leader."""
 
     def __init__(
         self,
@@ -43,19 +44,19 @@ class Membership:
         self._one_at_a_time = asyncio.Lock()
 
     async def add(self, node_id: str, address: str) -> None:
-        """Make a node a voter, or move one to another address.
+        """Add a voter or change a voter's address.
 
         Raises:
-            TimedOut: it did not get the log in time; nothing has changed.
-            WrongState: it is a member, and has lost the log that it joined with.
-            And as `propose`.
+            TimedOut: the node did not catch up in time. The membership is unchanged.
+            WrongState: the node is a member but has lost the log that it joined with.
+            Also the errors of `propose`.
         """
         log_ids = self._member.log_ids
         async with self._one_at_a_time:
             voter = (await self._settled()).get(node_id)
             if log_ids.has_lost(node_id):
                 raise WrongState(
-                    f"{node_id} is a manager, but has lost its log: it cannot take part again",
+                    f"{node_id} is a manager but has lost its log, so it cannot rejoin the quorum",
                     remedy=f"swarmpy node demote {node_id}, then promote it",
                 )
             if voter is not None and voter.address == address:
@@ -70,11 +71,11 @@ class Membership:
                 self._member.voters.stop_teaching(node_id)
 
     async def remove(self, node_id: str) -> None:
-        """Take a voter out, this member too: it steps down when that is committed.
+        """Remove a voter. A leader that removes itself steps down once that is committed.
 
         Raises:
-            WrongState: it is the last one.
-            And as `propose`.
+            WrongState: it is the last voter.
+            Also the errors of `propose`.
         """
         async with self._one_at_a_time:
             members = dict(await self._settled())
@@ -84,14 +85,14 @@ class Membership:
             if not members:
                 raise WrongState(
                     f"{node_id} is the last manager of this swarm",
-                    remedy="make another node a manager first",
+                    remedy="promote another node to manager first",
                 )
             if node_id != self._member.node_id:
                 self._member.voters.teach(node_id, voter.address)
             try:
                 index = await self._propose(membership(members))
-                await self._until(
-                    lambda: self._knows(node_id, index), self._settings.election_min_s
+                await self._member.poll_while_leader(
+                    lambda: self._knows(node_id, index), self._clock, self._settings.election_min_s
                 )
                 if self._leads():
                     core = self._member.core
@@ -100,8 +101,9 @@ class Membership:
                 self._member.voters.stop_teaching(node_id)
 
     async def note_log_ids(self) -> None:
-        """Put into the membership whose log ids are lacking there, until cancelled: of first
-        members, and of those that joined before logs had ids.
+        """Add missing log ids to the membership, until cancelled.
+
+        They are missing for bootstrap members and for members that joined before logs had ids.
         """
         while True:
             await self._clock.sleep(self._settings.election_max_s)
@@ -114,34 +116,38 @@ class Membership:
                     await self._settled()
                     await self._propose(membership(self._with_log_ids()))
 
-    # --- inside
+    # --- internals
 
     def _with_log_ids(self) -> Members:
         return self._member.log_ids.noted(self._member.log.members)
 
     async def _settled(self) -> Members:
-        """Return the members once they are committed: nothing is under way then."""
+        """Wait until no membership change is in progress, and return the members."""
         raft_log = self._leading().log
         core = self._member.core
-        await self._until(
-            lambda: core.commit_index >= raft_log.members_index, self._settings.election_max_s
+        await self._member.poll_while_leader(
+            lambda: core.commit_index >= raft_log.members_index,
+            self._clock,
+            self._settings.election_max_s,
         )
         self._leading()
         if core.commit_index < raft_log.members_index:
             raise Unavailable(
-                "another change of managers is not finished",
-                remedy="repeat the command when it is",
+                "another change of managers is in progress",
+                remedy="repeat the command when it has finished",
             )
         return raft_log.members
 
     async def _catch_up(self, node_id: str, address: str) -> None:
         self._member.voters.teach(node_id, address)
-        await self._until(lambda: self._has_caught_up(node_id), self._settings.catch_up_s)
+        await self._member.poll_while_leader(
+            lambda: self._has_caught_up(node_id), self._clock, self._settings.catch_up_s
+        )
         self._leading()
         if not self._has_caught_up(node_id):
             raise TimedOut(
-                f"{node_id} at {address} did not get the log within "
-                f"{self._settings.catch_up_s:g} s; it is not a manager",
+                f"{node_id} at {address} did not catch up with the Raft log within "
+                f"{self._settings.catch_up_s:g} s; it was not added as a manager",
                 remedy="check that it runs and that its cluster port is open to this node",
             )
 
@@ -162,12 +168,3 @@ class Membership:
         if not self._member.core.leads_fully:
             raise NotLeader.ask(self._member.leader_address)
         return self._member
-
-    async def _until(self, condition: Callable[[], bool], limit_s: float) -> bool:
-        """Look again and again while this member leads; False when time is up or it is not."""
-        end = self._clock.monotonic() + limit_s
-        while not condition():
-            if not self._leads() or self._clock.monotonic() >= end:
-                return False
-            await self._clock.sleep(self._settings.tick_s)
-        return True

@@ -1,9 +1,10 @@
-"""The door to consensus: implements `seams.Consensus` and gives its member turns.
+"""The public interface of Raft: implements `interfaces.Consensus` and drives the replica.
 
-frames, ticker ──── now ──> turn ──> group commit (syncs beside the loop) ── now ──> turn
-proposals, reads ── soon ──>    └──> snapshots (written in pieces)        ── soon ─>
+frames, ticker ──── now ──> step ──> group commit (background sync) ── now ──> step
+proposals, reads ── soon ──>    └──> snapshots (written in chunks)  ── soon ─>
 
-When a member gets its turns: at once for what arrives, soon for what may gather first.
+Received frames trigger a step immediately. Work that benefits from batching waits for the next
+event loop iteration.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ from swarmpy.task_group import TaskGroup
 
 
 class Turns:
-    """One at a time, between `begin` and `end`, and none after one that failed."""
+    """Runs steps one at a time between `start` and `stop`, and none after a failure."""
 
     def __init__(self, turn: Callable[[], None], failures: Failures) -> None:
         self._turn = turn
         self._failures = failures
         self._loop: asyncio.AbstractEventLoop | None = None
-        """None while there are none."""
+        """None while stopped."""
         self._is_due = False
         self._is_taken = False
 
@@ -56,13 +57,13 @@ class Turns:
         self._loop = None
 
     def soon(self) -> None:
-        """Give one in the loop's next round, for all who ask until then."""
+        """Schedule one step for the next loop iteration, shared by all callers until then."""
         if self._loop is not None and not self._is_due:
             self._is_due = True
             self._loop.call_soon(self._take_due)
 
     def now(self) -> None:
-        """Give one at once; soon, when one is being taken."""
+        """Run a step immediately, or schedule one if a step is already running."""
         if self._is_taken:
             self.soon()
         elif self._loop is not None and self._failures.are_none:
@@ -80,13 +81,13 @@ log = structlog.get_logger()
 
 
 class RaftNode:
-    """`start`, then `run` in the parent's TaskGroup, then `close`.
+    """A Raft node. Call `start`, run `run` in the parent's TaskGroup, then `close`.
 
-    A node that starts without members (later managers do, with an empty directory) is silent
-    until a leader brings it the log.
+    A node that starts without members, as a joining manager does with an empty directory, stays
+    passive until a leader replicates the log to it.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - it takes what it needs
+    def __init__(  # noqa: PLR0913, PLR0917 - dependencies are injected
         self,
         node_id: str,
         machine: StateMachine,
@@ -129,16 +130,16 @@ class RaftNode:
         self._commit = GroupCommit(self._log, self._on_durable, self._failures)
         self._running = False
 
-    # --- life
+    # --- lifecycle
 
     async def start(self, bootstrap: Mapping[str, str] | None) -> None:
-        """Recover what is on disk and open the network; nothing happens until `run`.
+        """Recover the state on disk and open the network. Raft does not run until `run`.
 
-        `bootstrap` (node id -> host:port) begins a new log; it is ignored when there is one.
+        `bootstrap` (node id -> host:port) initializes a new log and is ignored if one exists.
 
         Raises:
-            StorageCorrupt: what is on disk cannot be trusted.
-            OSError: the disk fails.
+            StorageCorrupt: the data on disk is corrupt.
+            OSError: a disk operation failed.
         """
         snapshot = recover(self._log, self._store, self._settings.snapshot_keep)
         if bootstrap is not None:
@@ -166,11 +167,11 @@ class RaftNode:
         self._member.begin(snapshot)
 
     async def run(self) -> None:
-        """Take part until cancelled.
+        """Run Raft until cancelled.
 
         Raises:
-            StorageCorrupt: the disk failed. The process must end: what it believes to be
-                written may be gone.
+            StorageCorrupt: the disk failed. The process must exit, because data that it
+                considers written may be lost.
         """
         self._running = True
         self._turns.begin()
@@ -191,12 +192,12 @@ class RaftNode:
             self._member.stop()
 
     async def close(self) -> None:
-        """Close network and files. `run` must have ended."""
+        """Close the network and the files. `run` must have returned."""
         assert not self._running
         await self._network.close()
         self._log.close()
 
-    # --- what is asked
+    # --- Consensus
 
     @property
     def node_id(self) -> str:
@@ -221,7 +222,7 @@ class RaftNode:
             raise InvalidInput(
                 f"a change of {len(entry)} bytes is larger than "
                 f"{self._settings.proposal_bytes} bytes",
-                remedy="split it into several",
+                remedy="split it into several smaller changes",
             )
         proposals = self._member.proposals
         while proposals.are_full:
@@ -243,11 +244,13 @@ class RaftNode:
     async def transfer_leadership(self) -> None:
         await self._handover.transfer()
 
-    # --- inside
+    # --- internals
 
     def _proposed(self, command: bytes) -> asyncio.Future[int]:
-        """Queue a command, at once: a change of members is decided on what holds now. The future
-        gives its index. No coroutine: every write comes by here.
+        """Queue a command and return a future for its index.
+
+        This is not a coroutine: a membership change must be queued in the state that it was based
+        on, and every write passes through here.
         """
         if not self._running or self._member.core.role is not Role.LEADER:
             raise NotLeader.ask(self._member.leader_address)
@@ -298,13 +301,13 @@ class RaftNode:
             self._member.tell_commit(untold_index)
 
     def _first(self, failures: BaseExceptionGroup[BaseException]) -> BaseException:
-        """Return what made `run` fail, as one error that says what to do."""
+        """Return the first cause of a `run` failure, converting disk errors to StorageCorrupt."""
         failure: BaseException = failures
         while isinstance(failure, BaseExceptionGroup):
             failure = failure.exceptions[0]
         if isinstance(failure, OSError) and not isinstance(failure, SwarmPyError):
             return StorageCorrupt(
                 f"the disk under {self._directory} failed: {failure}",
-                remedy="check the disk; if it is lost, remove this manager and join it anew",
+                remedy="check the disk; if it is lost, remove this manager and join it again",
             )
         return failure

@@ -1,9 +1,9 @@
-"""Writes on their way: all that wait in one turn become one group in the log.
+"""Pending proposals. All that are queued before a step are appended to the log as one group.
 
-propose ──> queue ──(a turn)──> appended ──(majority durable, applied here)──> index
-              │                     │
-              └─ lead lost:         └─ lead lost:
-                 NotLeader             OutcomeUnknown
+propose ──> queued ──(step)──> appended ──(durable on a majority, applied here)──> index
+              │                   │
+              └─ leadership lost: └─ leadership lost:
+                 NotLeader           OutcomeUnknown
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from swarmpy.raft.storage.full_disk import FullDisk, is_out_of_space
 from swarmpy.raft.storage.log import RaftLog
 
 _Proposal: TypeAlias = tuple[bytes, asyncio.Future[int]]
-"""A command, and who waits until it is applied."""
+"""A command and the future that resolves when it is applied."""
 
 
 class Proposals:
-    """Every proposal ends: applied, refused, or of unknown outcome."""
+    """Every proposal completes: it is applied, rejected, or fails with an unknown outcome."""
 
     def __init__(self, log: RaftLog, full_disk: FullDisk, settings: RaftSettings) -> None:
         self.paused = False
-        """Nothing new is appended while the lead is being handed over."""
+        """Set during a leadership transfer, to stop new entries from being appended."""
         self._loop = asyncio.get_running_loop()
         self._log = log
         self._full_disk = full_disk
@@ -36,42 +36,42 @@ class Proposals:
         self._appended: dict[int, asyncio.Future[int]] = {}
         self._want_room: list[asyncio.Future[None]] = []
         self._last_group = 0
-        """How many commands were appended last."""
+        """The number of commands in the last appended group."""
 
     @property
     def are_full(self) -> bool:
-        """As many wait as may."""
+        """Whether the limit of pending proposals is reached."""
         return len(self._queue) + len(self._appended) >= self._settings.proposals_waiting
 
     def room(self) -> asyncio.Future[None]:
-        """Return a future that is done when there may be room: look again then."""
+        """Return a future that resolves when there may be capacity. Check `is_full` again then."""
         room: asyncio.Future[None] = self._loop.create_future()
         self._want_room.append(room)
         return room
 
     @property
     def has_more(self) -> bool:
-        """Something waits that the next turn could append."""
+        """Whether the next step has proposals to append."""
         return bool(self._queue) and not self.paused
 
     @property
     def is_lone(self) -> bool:
-        """One command waits, nothing is under way, and the one before came alone as well: it is
-        not likely that others would join it.
+        """Whether waiting for a batch is unlikely to help: one command is queued, none is in
+        flight, and the last group had at most one.
         """
         return len(self._queue) == 1 and not self._appended and self._last_group <= 1
 
     def add(self, command: bytes) -> asyncio.Future[int]:
-        """Queue a command for the next turn; the future gives its index once applied."""
+        """Queue a command for the next step. The future resolves to its index once applied."""
         applied: asyncio.Future[int] = asyncio.Future(loop=self._loop)
         self._queue.append((command, applied))
         return applied
 
     def append_group(self, term: int) -> None:
-        """Append what waits, up to a limit, and write it.
+        """Append and write the queued proposals, up to `group_bytes`.
 
-        With a full disk nothing stays appended and all of the group are refused: nothing
-        has been sent to anybody yet. Raises OSError, also for a full disk.
+        If the disk is full, the group is removed from the log and rejected, which is safe because
+        none of it has been sent. Raises OSError, also for a full disk.
         """
         if self.paused or not self._queue:
             return
@@ -93,7 +93,7 @@ class Proposals:
             raise
 
     def applied(self, first_index: int, last_index: int) -> None:
-        """Tell whoever proposed one of these entries that it is applied."""
+        """Resolve the proposals of entries that have been applied."""
         if self._appended:
             take = self._appended.pop
             for index in range(first_index, last_index + 1):
@@ -104,7 +104,7 @@ class Proposals:
             self._tell_room()
 
     def fail_all(self, leader_address: str) -> None:
-        """End everything: the lead is lost."""
+        """Fail all pending proposals after losing leadership."""
         while self._queue:
             _fail(self._queue.popleft()[1], NotLeader.ask(leader_address))
         for waiting in self._appended.values():
@@ -134,6 +134,6 @@ def _fail(waiting: asyncio.Future[int], error: Exception) -> None:
 
 def _outcome_unknown() -> OutcomeUnknown:
     return OutcomeUnknown(
-        "the leader changed while this was being written; it may be written yet",
-        remedy="look again before repeating it",
+        "the leader changed during this write; it may still be committed",
+        remedy="check the current state before retrying",
     )

@@ -1,8 +1,7 @@
-"""pysyncobj, with what it lacks put in its place: the only file that knows its insides.
+"""Adapter for pysyncobj, and the only module that accesses its private attributes.
 
-pysyncobj decides who votes for whom, which entries match, when something is committed, and
-what is applied next. Everything else that it would do is replaced: threads, sockets, pickle,
-its journal and snapshots, its way to send entries and to change members.
+pysyncobj decides votes, log matching, commitment and the order of application. Everything else is
+replaced: threads, sockets, pickle, its journal and snapshots, replication and membership changes.
 """
 
 from __future__ import annotations
@@ -25,10 +24,10 @@ class Role(IntEnum):
 
 
 class CoreOwner(Protocol):
-    """What the core asks for while it thinks. All of it is called within `Core`'s methods."""
+    """Callbacks that the core makes, always synchronously from within a `Core` method."""
 
     def now(self) -> float:
-        """Monotonic seconds; stands still while the core thinks."""
+        """Monotonic time in seconds, which is constant during a step."""
 
     def election_timeout_s(self) -> float: ...
 
@@ -37,19 +36,19 @@ class CoreOwner(Protocol):
     def grant_vote(self, peer: str) -> None: ...
 
     def heartbeat(self) -> None:
-        """Tell every follower that this member leads."""
+        """Send a heartbeat to every follower."""
 
     def may_commit(self, wanted: int, committed: int) -> int:
         """Return how far a leader may move `committed` towards `wanted`."""
 
     def apply(self, entries: list[Entry]) -> None:
-        """Apply entries that follow those applied before; they are committed."""
+        """Apply the next committed entries."""
 
     def role_changed(self, was: Role, role: Role) -> None: ...
 
 
 class Core:
-    """One member's pysyncobj, driven by calls alone. OSError of the log goes through."""
+    """One member's pysyncobj instance, driven only by calls. OSError from the log propagates."""
 
     def __init__(
         self, node_id: str, log: RaftLog, owner: CoreOwner, settings: RaftSettings
@@ -61,7 +60,7 @@ class Core:
         self._matched: list[bool] = []
         self._committed = log.first_index
         self._ticked_at = float("-inf")
-        self._answered_at: dict[str, float] = {}  # what pysyncobj does not know yet
+        self._answered_at: dict[str, float] = {}  # not yet passed to pysyncobj
         module = private_copy(owner.now)
         core_class = type("AuditedCore", (module.SyncObj,), self._replacements())
         self._core: Any = core_class(
@@ -103,7 +102,7 @@ class Core:
         )
 
     def _replacements(self) -> dict[str, Callable[..., Any]]:
-        """Return what stands in for pysyncobj's methods, by their mangled names."""
+        """Return the replacements for pysyncobj's methods, keyed by mangled name."""
         owner = self._owner
         return {
             "_SyncObj__generateRaftTimeout": lambda _core: owner.election_timeout_s(),
@@ -118,7 +117,7 @@ class Core:
             "_applyCommand": _never,
         }
 
-    # --- what it knows
+    # --- state
 
     @property
     def term(self) -> int:
@@ -139,21 +138,21 @@ class Core:
 
     @property
     def leads_fully(self) -> bool:
-        """It leads, and has applied the entry its term began with."""
+        """Whether this member is the leader and has applied the no-op entry of its term."""
         return self.role is Role.LEADER and self.applied_index >= self._get("noopIDx")
 
     @property
     def election_at(self) -> float:
-        """When the leader is given up, in monotonic seconds."""
+        """The election deadline, in monotonic seconds."""
         return float(self._get("raftElectionDeadline"))
 
-    # --- what it is told
+    # --- inputs
 
     def tick(self) -> None:
-        """Campaign when `election_at` has passed; apply what is committed, send heartbeats.
+        """Apply committed entries, send heartbeats, and campaign after the election deadline.
 
-        What is committed is applied before pysyncobj looks: it would go entry by entry. And it
-        looks only when the time has come: turns are many, and most change nothing there.
+        Entries are applied here in one batch, because pysyncobj would apply them one by one. Its
+        own tick runs only when due, because most steps would change nothing in it.
         """
         self._apply()
         now = self._owner.now()
@@ -164,7 +163,7 @@ class Core:
             self._core.doTick(0.0)
 
     def commit(self) -> bool:
-        """Commit what a majority holds; False when this member does not lead."""
+        """Commit what is durable on a majority. Returns False if this member is not the leader."""
         if self.role is not Role.LEADER:
             return False
         index = self._owner.may_commit(self._log.last_index, self._committed)
@@ -174,7 +173,7 @@ class Core:
         return True
 
     def _apply(self) -> bool:
-        """Apply what is committed. False: nothing is to be sent for it."""
+        """Apply committed entries. Returning False stops pysyncobj from sending appends."""
         applied, committed = self.applied_index, self.commit_index
         if applied < committed:
             position = applied + 1 - self._log.first_index
@@ -191,7 +190,7 @@ class Core:
         self._set("raftElectionDeadline", when)
 
     def set_voters(self, others: Iterable[str]) -> None:
-        """Say who votes beside this member."""
+        """Set the voters other than this member."""
         nodes = [PeerNode(peer) for peer in others]
         known = self._core.otherNodes
         self._core._SyncObj__updateClusterConfiguration(nodes)  # noqa: SLF001
@@ -200,21 +199,21 @@ class Core:
                 self._get("lastResponseTime")[node] = self._owner.now()
 
     def rest_on(self, index: int) -> None:
-        """Say that the state machine holds everything up to `index`, which is committed."""
+        """Record that the state machine contains all entries up to the committed `index`."""
         self._set("raftLastApplied", index)
         self._committed = max(self.commit_index, index)
         self._set("raftCommitIndex", self._committed)
 
     def note_answer(self, peer: str) -> None:
-        """Say that a follower has answered just now; a leader needs a majority's answers."""
+        """Record a follower's response. A leader steps down without responses from a majority."""
         self._answered_at[peer] = self._owner.now()
 
     def adopt_term(self, term: int) -> None:
-        """Go on in a newer term, following nobody yet.
+        """Move to a newer term as a follower without a leader.
 
-        Steps down first: should the disk refuse the ballot, this member must not lead in a
-        term that it was not elected for. For the same reason no frame of a newer term
-        reaches the core before this was called.
+        Steps down first, so that this member cannot lead a term that it was not elected for if
+        writing the hard state fails. For the same reason, this must be called before a frame of a
+        newer term reaches the core.
         """
         assert term > self.term
         self.step_down()
@@ -228,25 +227,25 @@ class Core:
         self._set("raftLeader", None)
 
     def hear_leader(self, peer: str, term: int) -> None:
-        """Take note of a sign of life from a leader."""
+        """Record a heartbeat from the leader."""
         self._receive(peer, {"type": "append_entries", "term": term, "commit_index": 0})
 
     def append(
         self, peer: str, term: int, prev: tuple[int, int], entries: list[Entry], commit_index: int
     ) -> bool:
-        """Let entries follow `prev` (index, term) in the log; False when that is not there."""
+        """Append entries after `prev` (index, term). Returns False if `prev` is not in the log."""
         said = {"type": "append_entries", "term": term, "commit_index": commit_index}
         self._receive(peer, {**said, "prevLogIdx": prev[0], "prevLogTerm": prev[1]})
         if not self._matched.pop():
             return False
         if entries:
-            self._log.extend(entries)  # it has cut what differs, and would add them one by one
+            self._log.extend(entries)  # pysyncobj has truncated conflicts, but appends slowly
             if commit_index > prev[0]:
                 return self.append(peer, term, entries[-1][1:], [], commit_index)
         return True
 
     def consider_vote(self, peer: str, term: int, last: tuple[int, int]) -> None:
-        """Vote for a candidate whose log ends with `last` (index, term), or do not."""
+        """Handle a vote request from a candidate whose log ends at `last` (index, term)."""
         self._receive(
             peer,
             {
@@ -260,10 +259,10 @@ class Core:
     def count_vote(self, peer: str, term: int) -> None:
         self._receive(peer, {"type": "response_vote", "term": term})
 
-    # --- what it calls back
+    # --- callbacks from pysyncobj
 
     def commit_moved(self, index: int) -> None:
-        """Hold back a leader's commit that counts on what is not durable."""
+        """Cap a leader's commit index at what is durable on a majority."""
         if self.role is Role.LEADER:
             index = self._owner.may_commit(index, self._committed)
         self._set("raftCommitIndex", index)
@@ -277,7 +276,7 @@ class Core:
         self._set("newAppendEntriesTime", self._owner.now() + self._settings.heartbeat_s)
         self._owner.heartbeat()
 
-    # --- inside
+    # --- internals
 
     def _receive(self, peer: str, message: dict[str, Any]) -> None:
         self._core._SyncObj__onMessageReceived(PeerNode(peer), message)  # noqa: SLF001
@@ -291,4 +290,4 @@ class Core:
 
 
 def _never(*_args: object) -> NoReturn:
-    raise AssertionError("pysyncobj called what it has no reason to call")
+    raise AssertionError("pysyncobj called a method that is disabled")

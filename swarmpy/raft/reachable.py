@@ -1,4 +1,4 @@
-"""Which peers were heard lately. Followers have nothing to say to each other, so all ping."""
+"""Tracks which peers are reachable. All members ping, as followers exchange no other frames."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from swarmpy.raft.replication import Send
 from swarmpy.raft.transport.frames import ping
 
 PINGS_PER_TIMEOUT = 3
-"""Pings in the time after which a silent peer counts as lost. Raised: fewer false alarms on a
-slow network, and one more small frame to each peer each second."""
+"""Pings per reachability timeout. A higher value gives fewer false alarms on a slow network, at one
+more small frame per peer per second.
+"""
 
 
 class Reachable:
@@ -23,7 +24,7 @@ class Reachable:
         self._heard_at[peer] = now
 
     def among(self, peers: Iterable[str], now: float) -> frozenset[str]:
-        """Return the peers that were heard within the timeout."""
+        """Return the peers from which a frame arrived within the timeout."""
         since = now - self._timeout_s
         return frozenset(p for p in peers if self._heard_at.get(p, float("-inf")) > since)
 

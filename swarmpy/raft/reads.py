@@ -1,6 +1,7 @@
-"""Linearizable reads: before answering, a leader asks a majority whether it still leads.
+"""Linearizable reads (read index): the leader first confirms its leadership with a majority.
 
-All reads that wait in one turn share one round of probes. Source: Ongaro 2014, section 6.4.
+All reads that are pending in one step share one round of probes.
+Source: Ongaro 2014, section 6.4.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ from swarmpy.raft.storage.commands import Members
 @dataclass(slots=True)
 class _Barrier:
     round: int
-    """The round of probes that must be answered; it began after the read."""
+    """The probe round that must be confirmed. It starts after the read arrived."""
     index: int
-    """What must be applied."""
+    """The read index: the commit index that must be applied first."""
     done: asyncio.Future[None]
 
 
 class Reads:
-    """The barriers that wait here; there are none on members that do not lead."""
+    """The pending read barriers. Only a leader has any."""
 
     def __init__(self, node_id: str, core: Core, send: Send) -> None:
         self._node_id = node_id
@@ -39,17 +40,17 @@ class Reads:
         """The last round that each member confirmed."""
 
     def barrier(self) -> asyncio.Future[None]:
-        """Return a future that is done once reading is safe; fails with NotLeader.
+        """Return a future that resolves once reading is safe, or fails with NotLeader.
 
-        The core must lead fully: before that its commit index may lie behind what others
-        have acknowledged.
+        The leader must have applied the no-op entry of its term. Until then, its commit index may
+        be behind what earlier leaders acknowledged.
         """
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Barrier(self._round + 1, self._core.commit_index, done))
         return done
 
     def send_probes(self, members: Members) -> None:
-        """Begin a round if somebody waits for one that has not begun."""
+        """Start a probe round if a barrier is waiting for a new one."""
         if not self._waiting or self._waiting[-1].round <= self._round:
             return
         self._begin_round(members)
@@ -64,8 +65,10 @@ class Reads:
                 self._send(peer, data)
 
     def repeat_probes(self, members: Members) -> None:
-        """Ask again for what is still open: a probe may have been lost. Answers to an earlier
-        round count on, for a round trip may be longer than a heartbeat.
+        """Probe again for unconfirmed barriers, in case a probe was lost.
+
+        Replies to earlier rounds still count, because a round trip can take longer than a heartbeat
+        interval.
         """
         if self._waiting and self._waiting[0].round <= self._round:
             self._begin_round(members)
@@ -74,7 +77,7 @@ class Reads:
         self._answered[peer] = max(reply.round, self._answered.get(peer, 0))
 
     def release(self, members: Members) -> None:
-        """Let go every barrier that a majority has confirmed."""
+        """Resolve every barrier that a majority has confirmed."""
         if not self._waiting:
             return
         confirmed = quorum_index(members, self._answered)
@@ -87,7 +90,7 @@ class Reads:
                 barrier.done.set_result(None)
 
     def fail_all(self, error: NotLeader) -> None:
-        """Refuse every read: the lead is lost, and with it what was answered."""
+        """Fail all pending reads and discard the confirmations after losing leadership."""
         self._answered.clear()
         while self._waiting:
             done = self._waiting.popleft().done

@@ -1,7 +1,4 @@
-"""How a leader brings its log to the others: a window of appends, or a snapshot first.
-
-How far one follower has come, as its leader knows.
-"""
+"""The leader side of replication: per-follower progress, pipelined appends and snapshots."""
 
 from __future__ import annotations
 
@@ -24,36 +21,38 @@ from swarmpy.raft.transport.frames import encode_append
 
 @dataclass(slots=True)
 class Progress:
-    """While probing, one append is under way until an answer says where to go on;
-    then a window of them.
+    """The leader's view of one follower.
+
+    While probing, only one append is in flight until a reply confirms the follower's position.
+    After that, a window of appends is pipelined.
     """
 
     next_index: int
     match_index: int = 0
     probing: bool = True
     waiting: deque[int] = field(default_factory=deque)
-    """Last index of each append without an answer, oldest first."""
+    """The last index of each unacknowledged append, oldest first."""
     snapshot: Outgoing | None = None
     lost_entries: bool = False
     told_commit: int = 0
     sent_at: float = -math.inf
-    """When it was sent entries last, in monotonic seconds."""
+    """When entries were last sent, in monotonic seconds."""
     stalled_since: float | None = None
-    """Since when it has answered without storing the entries that it was sent."""
+    """Since when the follower has been replying without storing the entries sent to it."""
     stall_reported: bool = False
     place: tuple[int, float] = (0, 0.0)
-    """Of two followers, lower for the one that holds more, or held as much sooner."""
+    """Sort key: lower for the follower that has more entries, or that got them earlier."""
 
     def has_room(self, window_frames: int) -> bool:
         return len(self.waiting) < (1 if self.probing else window_frames)
 
     def sent(self, last_index: int, now: float) -> None:
-        """Note that entries up to `last_index` are under way."""
+        """Record that entries up to `last_index` are in flight."""
         self.waiting.append(last_index)
         self.next_index, self.sent_at = last_index + 1, now
 
     def matched(self, index: int, now: float) -> None:
-        """Note that the follower holds everything up to `index` durably."""
+        """Record that all entries up to `index` are durable on the follower."""
         if index > self.match_index:
             self.match_index, self.place = index, (-index, now)
             self.stalled_since, self.stall_reported = None, False
@@ -63,9 +62,9 @@ class Progress:
             self.waiting.popleft()
 
     def rejected(self, reply: RaftAppendReply) -> bool:
-        """Go back to where the follower asks; False when the rejection is an old one.
+        """Back up to the index that the follower requests. Returns False for a stale rejection.
 
-        Never below what it has acknowledged: a follower that lost that must not come back.
+        Never goes below `match_index`: a follower that lost acknowledged entries must not resume.
         """
         if reply.rejected_prev_index <= self.match_index:
             return False
@@ -77,7 +76,7 @@ class Progress:
         return True
 
     def start_probing(self) -> None:
-        """Begin anew after what was last acknowledged, e.g. when a connection was lost."""
+        """Discard the in-flight appends and probe again, for example after a lost connection."""
         self.probing = True
         self.stalled_since = None
         self.waiting.clear()
@@ -89,7 +88,7 @@ Send = Callable[[str, bytes], bool]
 
 
 class Replication:
-    """Who follows and how far they are. Empty while another member leads."""
+    """Tracks each follower's progress. Empty unless this member is the leader."""
 
     def __init__(
         self,
@@ -108,22 +107,22 @@ class Replication:
         self._linked: set[str] = set()
         self._made_for: tuple[int, ...] = ()
         self._made: tuple[bytes, int] = (b"", 0)
-        """The last append that was made, and its last entry: followers in step get the same."""
+        """The last encoded append and its last index, reused for followers at the same position."""
 
     @property
     def progress(self) -> Mapping[str, Progress]:
         return self._progress
 
     def durable(self) -> dict[str, int]:
-        """Return what each follower holds durably."""
+        """Return the highest durable index of each follower."""
         return {peer: progress.match_index for peer, progress in self._progress.items()}
 
     def has_told(self, commit_index: int) -> bool:
-        """Say whether all followers in reach were sent that so much is committed."""
+        """Return whether all connected followers have been sent at least this commit index."""
         return all(progress.told_commit >= commit_index for _, progress in self._in_reach())
 
     def most_advanced(self, voters: Iterable[str]) -> str | None:
-        """Return the voting follower that holds the most of the log."""
+        """Return the voting follower with the highest match index."""
         held = {
             peer: self._progress[peer].match_index
             for peer in sorted(voters)
@@ -132,11 +131,11 @@ class Replication:
         return max(held, key=lambda peer: held[peer], default=None)
 
     def hand_over(self, peer: str, term: int) -> None:
-        """Ask a follower that holds the whole log to campaign now."""
+        """Send TimeoutNow, which makes an up-to-date follower campaign immediately."""
         self._send(peer, RaftFrame(term=term, timeout_now=RaftTimeoutNow()).SerializeToString())
 
     def set_followers(self, peers: Iterable[str]) -> None:
-        """Replicate to exactly these, whether they vote or not."""
+        """Set the peers to replicate to, including learners."""
         wanted = set(peers)
         for peer in [p for p in self._progress if p not in wanted]:
             del self._progress[peer]
@@ -144,7 +143,7 @@ class Replication:
             self._progress[peer] = Progress(next_index=self._log.last_index + 1)
 
     def link_changed(self, peer: str, *, up: bool) -> None:
-        """Take nothing for granted that was under way on a link that came or went."""
+        """Record a link change and treat everything in flight on that link as lost."""
         if up:
             self._linked.add(peer)
         else:
@@ -159,11 +158,11 @@ class Replication:
     # --- sending
 
     def send_new(self, term: int, commit_index: int) -> None:
-        """Send what followers lack, as far as their windows allow.
+        """Send missing entries to followers, as far as their windows allow.
 
-        Those that a quorum can do without get a frame every `linger_s` at most, with all that has
-        gathered: under load they, their disks and the leader have less to do. One that overtakes
-        another takes its place.  Source: Moraru et al. 2013, Egalitarian Paxos, "thrifty".
+        Followers that the quorum does not need get at most one batched frame every `linger_s`,
+        which reduces load on them and on the leader. The most advanced followers form the quorum.
+        Source: Moraru et al. 2013, Egalitarian Paxos, "thrifty".
         """
         last_index, voters = self._log.last_index, self._log.members
         lately = self._now() - self._settings.linger_s
@@ -179,7 +178,7 @@ class Replication:
                     break
 
     def heartbeat(self, term: int, commit_index: int) -> None:
-        """Say to every follower that the lead is held, and what is committed."""
+        """Send every follower a heartbeat with the commit index, and a snapshot if needed."""
         for peer, progress in self._in_reach():
             if progress.snapshot is not None:
                 self._push_snapshot(peer, progress, progress.snapshot, term)
@@ -188,7 +187,7 @@ class Replication:
             self._send_sign_of_life(peer, progress, term, commit_index)
 
     def tell_commit(self, term: int, commit_index: int) -> None:
-        """Say what is committed, for want of entries that would carry it."""
+        """Send the commit index in an empty append, when there are no entries to carry it."""
         for peer, progress in self._in_reach():
             self._send_sign_of_life(peer, progress, term, commit_index)
 
@@ -196,7 +195,7 @@ class Replication:
         return [(peer, p) for peer, p in self._progress.items() if peer in self._linked]
 
     def _send_entries(self, peer: str, progress: Progress, term: int, commit_index: int) -> bool:
-        """Send one frame of entries; False when that is not possible now."""
+        """Send one frame of entries. Returns False if that is not possible now."""
         prev_index = progress.next_index - 1
         prev_term = self._log.term_at(prev_index)
         if prev_term is None:
@@ -216,17 +215,17 @@ class Replication:
     def _send_sign_of_life(
         self, peer: str, progress: Progress, term: int, commit_index: int
     ) -> None:
-        """Send an append without entries; its rejection says where the follower stands."""
+        """Send an append without entries. A rejection reveals the follower's position."""
         prev_index = max(progress.next_index - 1, self._log.first_index)
         prev_term = self._log.term_at(prev_index)
         assert prev_term is not None, (prev_index, self._log.last_index)
         progress.told_commit = commit_index
         self._send(peer, encode_append(term, Append(prev_index, prev_term, [], commit_index)))
 
-    # --- answers
+    # --- replies
 
     def answered(self, peer: str, reply: RaftAppendReply) -> bool:
-        """Take an append's answer; False when it is from no follower."""
+        """Handle an append reply. Returns False if the peer is not a follower."""
         progress = self._progress.get(peer)
         if progress is None:
             return False
@@ -241,8 +240,9 @@ class Replication:
         return True
 
     def _report_stall(self, peer: str, progress: Progress) -> None:
-        """Warn once about a follower that answers but stores nothing. Its own log may be on the
-        full disk, so this can be the only record.
+        """Warn once about a follower that replies but stores nothing.
+
+        Its own log file may be on the full disk, so this can be the only record.
         """
         if progress.stalled_since is None:
             progress.stalled_since = self._now()
@@ -254,12 +254,12 @@ class Replication:
                 "raft_follower_stalled",
                 peer=peer,
                 address=voter.address if voter else "",
-                reason="it answers but stores no entries: its disk is full or very slow",
+                reason="it responds but stores no entries: its disk is full or very slow",
             )
 
     @staticmethod
     def _report_loss(peer: str, progress: Progress) -> None:
-        """Say once that a follower forgot what it had acknowledged; it is stuck for good."""
+        """Log once that a follower lost acknowledged entries. It cannot recover from that."""
         if not progress.lost_entries:
             progress.lost_entries = True
             log.error("raft_peer_lost_entries", peer=peer, had=progress.match_index)
@@ -267,7 +267,7 @@ class Replication:
     # --- snapshots
 
     def chunk_answered(self, peer: str, reply: RaftSnapshotReply, term: int) -> None:
-        """Send the piece that a follower asks for."""
+        """Send the snapshot chunk that a follower requests."""
         progress = self._progress.get(peer)
         if progress is None or progress.snapshot is None:
             return
@@ -285,14 +285,14 @@ class Replication:
         self._send_chunk(peer, progress.snapshot, term)
 
     def _resume(self, progress: Progress, outgoing: Outgoing) -> None:
-        """Go on where the link broke, unless there is a newer snapshot by now."""
+        """Resume a snapshot transfer after a link change, unless a newer snapshot exists."""
         if outgoing.index == self._snapshots.index:
             outgoing.link_broke()
         else:
             progress.snapshot = None
 
     def _push_snapshot(self, peer: str, progress: Progress, outgoing: Outgoing, term: int) -> None:
-        """Repeat a piece that was not answered, and all of it when it was never installed."""
+        """Resend an unacknowledged chunk, or start over if the snapshot was never installed."""
         waited_s = self._now() - outgoing.sent_at
         if not outgoing.is_over and waited_s > self._settings.election_min_s:
             self._send_chunk(peer, outgoing, term)

@@ -1,4 +1,4 @@
-"""What pysyncobj holds instead of its own journal, transport and nodes."""
+"""Replacements for pysyncobj's journal, transport and node classes."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _inet_ntop = socket.inet_ntop
 from pysyncobj.node import Node  # noqa: E402
 from pysyncobj.transport import Transport  # noqa: E402
 
-# While it is imported it puts a function for Windows in its place, for the whole process.
+# Importing pysyncobj replaces this function process-wide with a Windows shim. Undo that.
 socket.inet_ntop = _inet_ntop
 
 
 class PeerNode(Node):  # type: ignore[misc]
-    """A node whose hash is the same in every process, so that sets of them keep one order."""
+    """A node with the same hash in every process, so that set order is deterministic."""
 
     def __hash__(self) -> int:
         return _stable_hash(self.id)
@@ -31,7 +31,7 @@ def _stable_hash(node_id: str) -> int:
 
 
 class CommitGate(Protocol):
-    """Who decides about commits."""
+    """Receives and can veto pysyncobj's commit index updates."""
 
     @property
     def commit_index(self) -> int: ...
@@ -40,7 +40,7 @@ class CommitGate(Protocol):
 
 
 class Journal:
-    """Our log as pysyncobj wants to see it: positions from 0, its own names."""
+    """Presents `RaftLog` through pysyncobj's journal interface, with zero-based positions."""
 
     def __init__(self, log: RaftLog, gate: CommitGate) -> None:
         self._log = log
@@ -57,7 +57,7 @@ class Journal:
 
     def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802 - pysyncobj's name
         index = self._log.first_index + position
-        assert index > self._gate.commit_index, f"a leader would undo committed entry {index}"
+        assert index > self._gate.commit_index, f"a leader would truncate committed entry {index}"
         self._log.cut_from(index)
 
     def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802 - pysyncobj's name
@@ -71,7 +71,7 @@ class Journal:
 
 
 class Wire(Transport):  # type: ignore[misc]
-    """Passes on the three kinds of message that pysyncobj still sends."""
+    """Forwards the three message types that pysyncobj still sends."""
 
     ready = True
 

@@ -1,12 +1,11 @@
-"""Carries a snapshot to a follower, one piece at a time.
+"""Sends a snapshot to a follower, one chunk at a time.
 
 leader   ── header, chunk(offset 0) ──>   follower
-         <── next_offset ──────────────           each answer asks for the next piece;
-         ── header, chunk(offset n) ──>           without one, the piece is sent again
+         <── next_offset ──────────────           each reply requests the next chunk;
+         ── header, chunk(offset n) ──>           without a reply, the chunk is resent
 
-Every piece comes with the header, which says what it is a piece of: index, term, checksum. So
-the follower goes on where it was when a link breaks, and also when another leader has the
-same snapshot.
+Every chunk carries the header (index, term, checksum) that identifies its snapshot. A transfer can
+therefore resume after a broken link, and also under a new leader that has the same snapshot.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from swarmpy.raft.storage.snapshot_file import Snapshot, StoredSnapshot, crc_of
 
 @dataclass(slots=True)
 class Outgoing:
-    """A snapshot on its way to one follower."""
+    """A snapshot that is being sent to one follower."""
 
     stored: StoredSnapshot
     chunk_bytes: int
@@ -31,41 +30,41 @@ class Outgoing:
         return self.stored.header.index
 
     def chunk(self) -> RaftSnapshotChunk:
-        """Return the piece the follower needs next. Raises StorageCorrupt."""
+        """Return the chunk that the follower needs next. Raises StorageCorrupt."""
         data = self.stored.piece(self.offset, self.chunk_bytes)
         return RaftSnapshotChunk(offset=self.offset, data=data, header=self.stored.header)
 
     def asked_for(self, next_offset: int) -> bool:
-        """Move to what the follower asks for; False when that is nothing new."""
+        """Move to the requested offset. Returns False if it is unchanged or out of range."""
         if next_offset == self.offset or next_offset > self.stored.header.state_bytes:
             return False
         self.offset = next_offset
         return True
 
     def link_broke(self) -> None:
-        """Let the piece that was under way be sent again at once."""
+        """Mark the in-flight chunk to be resent immediately."""
         if not self.is_over:
             self.sent_at = float("-inf")
 
     @property
     def is_over(self) -> bool:
-        """The follower has all of it, or will ask again."""
+        """Whether the follower has acknowledged the whole snapshot."""
         was_sent = self.sent_at > float("-inf")
         return was_sent and self.offset >= self.stored.header.state_bytes
 
 
 @dataclass(slots=True)
 class Incoming:
-    """A snapshot on its way here. Another one replaces it."""
+    """A snapshot that is being received. A chunk of a different snapshot replaces it."""
 
     max_bytes: int
     header: RaftSnapshotHeader | None = None
-    """What is being received."""
+    """The header of the snapshot being received."""
     pieces: list[bytes] = field(default_factory=list)
     size: int = 0
 
     def take(self, chunk: RaftSnapshotChunk) -> int:
-        """Add a piece, and return the offset that is wanted next."""
+        """Add a chunk and return the next offset to request."""
         if self.header != chunk.header:
             self._begin(chunk.header)
         fits = self.size + len(chunk.data) <= min(chunk.header.state_bytes, self.max_bytes)
@@ -75,7 +74,7 @@ class Incoming:
         return self.size
 
     def finish(self) -> Snapshot | None:
-        """Return it when it is whole, and be ready for another; None when it is damaged."""
+        """Return the complete snapshot, or None if its checksum is wrong, and reset."""
         header, pieces = self.header, self.pieces
         assert header is not None
         self._begin(None)

@@ -1,7 +1,7 @@
-"""Who belongs to the quorum now: the newest membership in the log, committed or not.
+"""The active configuration: the latest membership in the log, committed or not, plus learners.
 
-Learners get the log and are not counted: members to be, until they have caught up, and members
-that were, until they know it.
+Learners receive the log but do not vote. They are new members that are catching up, and removed
+members that have not received their removal yet.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = structlog.get_logger()
 
 
 class Voters:
-    """Brings core, replication and network in line with the log's membership."""
+    """Keeps the core, replication and the network consistent with the log's membership."""
 
     def __init__(
         self,
@@ -38,14 +38,15 @@ class Voters:
         self._learners: dict[str, str] = {}
         self._adopted: Members = {}
         self._linked: tuple[Mapping[str, str], bool] | None = None
-        """None: whoever dials is let in, for a newcomer knows nobody yet."""
+        """The last peer set given to the network. While None, any manager may connect."""
         self._seen: tuple[Members, Role, str | None] | None = None
-        """What `adopt` found when it had nothing to do; None when it has to look again."""
+        """The inputs of the last `refresh`, or None if it must run again."""
 
     @property
     def others(self) -> Mapping[str, str]:
-        """Return whom this member speaks with: members, learners, and who was a member
-        until a change that is not committed yet. A leader may be removing itself.
+        """All peers: voters, learners, and members whose removal is not committed yet.
+
+        The last group matters because a leader may be removing itself.
         """
         committed = self._log.members_at(self._core.commit_index)
         known = addresses_of(committed) | self._learners | addresses_of(self._log.members)
@@ -53,7 +54,7 @@ class Voters:
         return known
 
     def teach(self, node_id: str, address: str) -> None:
-        """Replicate to a node that does not vote, or does not any more."""
+        """Replicate to a node that is not a voter yet or is no longer one."""
         self._learners[node_id] = address
         self._seen = None
         self.adopt()
@@ -72,7 +73,7 @@ class Voters:
         self._replication.set_followers(self.others)
 
     def adopt(self) -> None:
-        """Look at the log and the learners again; cheap when nothing has changed."""
+        """Apply changes in the membership or the learners. Cheap if nothing has changed."""
         members, role, leader = self._log.members, self._core.role, self._core.leader_id
         seen = self._seen
         if seen is not None and seen[0] is members and seen[1] is role and seen[2] == leader:
@@ -93,6 +94,6 @@ class Voters:
 
     @property
     def _seeks_leader(self) -> bool:
-        """Say whether the leader may be somebody who became a member while this one was away."""
+        """Whether the leader might have joined while this member was disconnected."""
         leader = self._core.leader_id
         return leader is None or leader not in (*self._log.members, self._node_id)

@@ -1,1 +1,1 @@
-"""gRPC and the cluster port: who is on the other end, and errors that cross the wire."""
+"""Communication between nodes: gRPC, the TLS cluster port, peer identity and error mapping."""

@@ -1,18 +1,18 @@
-"""Reads "host:port", the one way addresses are written in SwarmPy."""
+"""Parses and formats "host:port" addresses."""
 
 from __future__ import annotations
 
 from swarmpy.errors import InvalidInput
 
 SOCKET_PATH_MAX_BYTES = 107
-"""Of a Unix socket: sockaddr_un has room for no more."""
+"""The longest Unix socket path that fits into sockaddr_un."""
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Return host and port; an IPv6 host stands in brackets: "[::1]:4242".
+    """Return the host and port. An IPv6 host must be in brackets: "[::1]:4242".
 
     Raises:
-        InvalidInput: it is written differently.
+        InvalidInput: the address is malformed.
     """
     host, colon, port = address.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
@@ -21,7 +21,7 @@ def split_address(address: str) -> tuple[str, int]:
         host = ""
     if not colon or not host or not port.isdecimal() or int(port) > 65535:
         raise InvalidInput(
-            f"{address!r} is not an address", remedy='write it as "host:port" or "[ipv6]:port"'
+            f"invalid address {address!r}", remedy='use "host:port" or "[ipv6]:port"'
         )
     return host, int(port)
 

@@ -16,7 +16,7 @@ from swarmpy.errors import InvalidInput
 
 IMPERSONATE: Final = "swarmpy-impersonate"
 KUBERNETES_SOURCE: Final = "swarmpy-kubernetes-source"
-"""The address of the Kubernetes API client. Managers believe it on their local socket only."""
+"""The address of the Kubernetes API client. Managers trust it only on their local socket."""
 
 Metadata: TypeAlias = tuple[tuple[str, str], ...]
 

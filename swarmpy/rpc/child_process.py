@@ -1,4 +1,4 @@
-"""One life of a program of ours that its daemon speaks with over a pair of sockets."""
+"""Runs a SwarmPy module as a child process that is connected to the daemon by a socket pair."""
 
 from __future__ import annotations
 
@@ -14,18 +14,20 @@ import structlog
 log = structlog.get_logger()
 
 END_S: Final = 3.0
-"""How long it may take to end once its pipe is closed."""
+"""How long the child may take to exit after its socket is closed."""
 
 
 @asynccontextmanager
 async def child_process(
     module: str,
 ) -> AsyncIterator[tuple[socket.socket, asyncio.StreamReader, asyncio.StreamWriter]]:
-    """Run a module for the length of a block, with the other end of the pipe as its stdin; when it
-    ends before, the pipe is closed. Yield our end, and streams over it.
+    """Run a module for the duration of a block, with one end of a socket pair as its stdin.
 
-    It is not forked: with closed descriptors and no hook, subprocess goes through vfork and exec,
-    so the threads and handlers of gRPC never notice. Keys and certificates go through the pipe.
+    Yields the parent's socket and streams over it. If the child exits early, the streams reach EOF.
+    Keys and certificates are passed over the socket.
+
+    The daemon does not fork: with closed descriptors and no preexec hook, subprocess uses vfork and
+    exec, so gRPC's threads and fork handlers are not affected.
     """
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
@@ -46,12 +48,12 @@ async def child_process(
 
 
 async def _ended(process: asyncio.subprocess.Process, module: str) -> None:
-    """Return when it has; whoever cannot wait so long kills it, and leaves nothing behind."""
+    """Wait for the process to exit. Kill and reap it on timeout or cancellation."""
     try:
         async with asyncio.timeout(END_S):
             await process.wait()
     except TimeoutError:
-        log.warning("process_does_not_end", module=module, pid=process.pid)
+        log.warning("child_process_exit_timeout", module=module, pid=process.pid)
     finally:
         if process.returncode is None:
             process.kill()

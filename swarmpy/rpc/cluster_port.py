@@ -1,7 +1,7 @@
-"""The one port that nodes reach each other by: TLS 1.3, and ALPN says what is spoken.
+"""The cluster port: one TLS 1.3 listener whose protocols are selected by ALPN.
 
-Raft needs a certificate of the swarm's authority; joining cannot have one yet. Both share a
-port, so that a firewall has one hole and `swarmpy join` needs one address.
+Raft requires a certificate from the cluster CA, but a joining node has none yet. Both share a port
+so that a firewall needs one rule and `swarmpy join` needs one address.
 """
 
 from __future__ import annotations
@@ -32,17 +32,19 @@ JOIN_PROTOCOL: Final = "swarmpy-join/1"
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 ACCEPT_PAUSE_S: Final = 0.1
 CONNECTIONS_MAX: Final = 512
-"""At once; more are refused before any cryptography is done for them."""
+"""Maximum concurrent connections. Further ones are closed before the TLS handshake."""
 STRANGERS_MAX: Final = 64
-"""Of these, how many may be without a certificate or still shaking hands: whoever floods the
-port with joins must not keep managers from each other."""
+"""Maximum connections without a certificate or still in the handshake, so that a flood of joins
+cannot lock managers out.
+"""
 STRANGER_TIMEOUT_S: Final = 60.0
-"""Twice what a join may take."""
+"""Twice the join timeout."""
 
 Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
-"""Serves one connection, which does not read before it is told to (`streams.on_streams` makes
-streams of it). When it returns or raises, the connection is closed. The peer is None for callers
-without a certificate."""
+"""Serves one connection, which is closed when the handler returns or raises. The transport starts
+with reading paused; `streams.on_streams` adapts it to streams. The peer is None for clients without
+a certificate.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +54,7 @@ class _Protocol:
 
 
 class ClusterPort:
-    """Listens and dials. `bind`, then `run` in a task of its owner's TaskGroup, then `close`."""
+    """Accepts and dials connections. Call `bind`, run `run` in a TaskGroup, then `close`."""
 
     def __init__(self, identity: Callable[[], NodeIdentity]) -> None:
         self._identity = identity
@@ -63,15 +65,15 @@ class ClusterPort:
         self._strangers = 0
 
     def register(self, protocol: str, handler: Handler, *, needs_certificate: bool = True) -> None:
-        """Say who serves a protocol. May be called while the port is open."""
-        assert protocol not in self._protocols, f"{protocol} is served already"
+        """Register the handler for an ALPN protocol. The port may already be open."""
+        assert protocol not in self._protocols, f"{protocol} is already registered"
         self._protocols[protocol] = _Protocol(handler, needs_certificate)
 
     def bind(self, address: str) -> str:
-        """Open the port and return its address; connections wait until `run`.
+        """Open the port and return its address. Connections are accepted once `run` starts.
 
         Raises:
-            WrongState: the address is taken, or not this machine's.
+            WrongState: the address is in use or does not belong to this host.
         """
         host, port = split_address(address)
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -89,7 +91,7 @@ class ClusterPort:
 
     async def run(self) -> None:
         """Serve until cancelled; then every connection is closed."""
-        assert self._listener is not None, "bind() comes first"
+        assert self._listener is not None, "call bind() first"
         untaken: set[socket.socket] = set()
         try:
             async with TaskGroup() as connections:
@@ -100,7 +102,7 @@ class ClusterPort:
                     untaken.add(sock)
                     connections.create_task(self._serve(sock, untaken))
         finally:
-            for sock in untaken:  # accepted, but cancelled before their task took them
+            for sock in untaken:  # accepted, but cancelled before their task started
                 sock.close()
 
     async def _accept(self, listener: socket.socket) -> socket.socket | None:
@@ -114,22 +116,23 @@ class ClusterPort:
             sock.close()
             return None
         without_delay(sock)
-        # Counted here: their tasks begin later, and a flood would slip in between.
+        # Count here: the connection's task starts later, and a flood could exceed the limits by
+        # then.
         self._connections += 1
         self._strangers += 1
         return sock
 
     def close(self) -> None:
-        """Give the port back. Nothing happens when it is not open."""
+        """Close the listening socket, if it is open."""
         if self._listener is not None:
             self._listener.close()
             self._listener = None
 
     async def dial(self, address: str, protocol: str, expected_node_id: str) -> TlsTransport:
-        """Connect to a node of the swarm; `hang_up` in the end.
+        """Connect to a node of the swarm. The caller must call `close_connection`.
 
         Raises:
-            Unavailable: nobody answers there, or not the node that was expected.
+            Unavailable: the connection failed or reached a different node.
         """
         context = client_context(self._identity(), protocol)
         return await open_tls(address, context, protocol, node_name(expected_node_id))
@@ -151,7 +154,7 @@ class ClusterPort:
                 await hang_up(transport)
         except (SwarmPyError, OSError, asyncio.IncompleteReadError) as error:
             log.info("cluster_connection_failed", error=str(error) or type(error).__name__)
-        except Exception:  # a bug met by one connection must not end the others
+        except Exception:  # a bug in one connection must not close the others
             log.exception("cluster_connection_crashed")
         finally:
             self._connections -= 1
@@ -170,15 +173,15 @@ class ClusterPort:
         name = tls.selected_alpn_protocol()
         protocol = self._protocols.get(name or "")
         if protocol is None:
-            raise WrongState("the caller speaks no protocol that is served here")
+            raise WrongState("the client offered no supported ALPN protocol")
         der = tls.getpeercert(binary_form=True)
         peer = peer_of_certificate(x509.load_der_x509_certificate(der)) if der else None
         if protocol.needs_certificate and peer is None:
-            raise WrongState(f"the caller of {name} shows no certificate")
+            raise WrongState(f"protocol {name} requires a client certificate")
         return protocol, peer
 
     def _server_context(self) -> ssl.SSLContext:
-        """Return a context of the newest certificate and every protocol registered so far."""
+        """Return a TLS context with the current certificate and all registered protocols."""
         identity, served = self._identity(), len(self._protocols)
         if self._context is None or self._context[:2] != (identity, served):
             self._context = (identity, served, server_context(identity, self._protocols))

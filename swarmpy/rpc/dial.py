@@ -1,4 +1,4 @@
-"""Opens TLS connections to cluster ports, and closes them without leaving anything behind."""
+"""Opens TLS connections to cluster ports and closes them cleanly."""
 
 from __future__ import annotations
 
@@ -23,10 +23,12 @@ class ProtocolNotSupported(Unavailable):
 async def open_tls(
     address: str, context: ssl.SSLContext, protocol: str, server_name: str | None
 ) -> TlsTransport:
-    """Connect, shake hands, and agree on `protocol`; `hang_up` in the end.
+    """Connect, complete the TLS handshake and negotiate `protocol`.
+
+    The caller must call `close_connection`.
 
     Raises:
-        Unavailable: within 5 s nobody answers, or somebody else, or in another protocol.
+        Unavailable: no connection within 5 s, an untrusted certificate, or another protocol.
     """
     host, port = split_address(address)
     try:
@@ -34,16 +36,16 @@ async def open_tls(
             sock = await _connect(host, port)
             transport = await shake_hands(sock, context, server_name=server_name)
     except TimeoutError as error:
-        raise _unavailable(address, f"no answer within {DIAL_TIMEOUT_S:g} s") from error
+        raise _unavailable(address, f"no response within {DIAL_TIMEOUT_S:g} s") from error
     except ssl.SSLCertVerificationError as error:
-        raise _unavailable(address, f"somebody else answers: {error.verify_message}") from error
+        raise _unavailable(address, f"untrusted certificate: {error.verify_message}") from error
     except OSError as error:
         raise _unavailable(address, _words(error)) from error
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     if tls.selected_alpn_protocol() != protocol:
         await hang_up(transport)
         raise ProtocolNotSupported(
-            f"cannot connect to {address}: it does not speak {protocol}",
+            f"cannot connect to {address}: it does not support {protocol}",
             remedy="check that this is the node's cluster port, and which release the node runs",
         )
     return transport
@@ -73,21 +75,19 @@ async def _connect(host: str, port: int) -> socket.socket:
 
 
 def without_delay(sock: socket.socket) -> None:
-    """Let small frames go at once. Otherwise one waits for the other end's delayed
-    acknowledgement of the frame before: 40 ms.
-    """
+    """Set TCP_NODELAY. Otherwise a small frame waits 40 ms for the peer's delayed ACK."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
 def _words(error: OSError) -> str:
-    """Return the system's words: asyncio's own repeat the address as a Python tuple."""
+    """Return the OS error text. asyncio's own message repeats the address as a Python tuple."""
     if error.errno is None or isinstance(error, socket.gaierror):
         return error.strerror or str(error)
     return os.strerror(error.errno)
 
 
 async def hang_up(connection: asyncio.StreamWriter | TlsTransport) -> None:
-    """Close a connection and return when it is gone, within a second."""
+    """Close a connection and wait for it to finish, aborting it after one second."""
     connection.close()
     try:
         async with asyncio.timeout(HANG_UP_TIMEOUT_S):

@@ -1,7 +1,7 @@
-"""Answers a gRPC caller with what a handler raised, so that he can raise it again.
+"""Server interceptor that converts handler exceptions into gRPC statuses.
 
-A SwarmPyError becomes a status with an ErrorDetail. Anything else is a bug: the caller learns a
-request number, the log has the traceback beside it.
+A SwarmPyError becomes a status with an ErrorDetail, which the client raises again. Any other
+exception is a bug: the client gets a request number, and the traceback is logged with that number.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from swarmpy.rpc.errors_on_the_wire import DETAILS_KEY
 log = structlog.get_logger()
 
 MESSAGE_MAX_CHARS: Final = 8000
-"""Errors travel in HTTP/2 trailers, which gRPC bounds; see METADATA_MAX_BYTES."""
+"""Errors are sent in HTTP/2 trailers, whose size gRPC limits; see METADATA_MAX_BYTES."""
 SUMMARY_MAX_CHARS: Final = 200
-"""Of the plain status message, which only tools that know no details show."""
+"""Limit for the plain status message, which is shown only by tools that ignore the details."""
 
 
 class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # stubs only
-    """Goes around every handler of a server."""
+    """Wraps every handler of a server."""
 
     def __init__(self) -> None:
         self._requests = itertools.count(1)
@@ -50,12 +50,12 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         )
 
     def _guard(self, method: str, behaviour: Callable[..., Any]) -> Callable[..., Any]:
-        """Return `behaviour` with its errors converted; gRPC wants generators to stay such."""
+        """Wrap a handler to convert its errors. gRPC requires a generator to stay a generator."""
 
         async def answer(request: Any, context: Any) -> Any:
             try:
                 result = await behaviour(request, context)
-            except Exception as error:  # noqa: BLE001 - whatever it is, the caller gets a status
+            except Exception as error:  # noqa: BLE001 - every error becomes a status
                 await self._abort(method, context, error)
             else:
                 RPCS_SERVED.labels(method, "OK").inc()
@@ -66,7 +66,7 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
                 async with aclosing(behaviour(request, context)) as results:
                     async for result in results:
                         yield result
-            except Exception as error:  # noqa: BLE001 - whatever it is, the caller gets a status
+            except Exception as error:  # noqa: BLE001 - every error becomes a status
                 await self._abort(method, context, error)
             else:
                 RPCS_SERVED.labels(method, "OK").inc()
@@ -81,7 +81,7 @@ class ErrorsOnTheWire(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
             number = next(self._requests)
             log.error("rpc_crashed", method=method, request=number, exc_info=error)
             expected = SwarmPyError(
-                f"the node met a bug of its own while it answered {method} (request {number})",
+                f"internal error on the node while handling {method} (request {number})",
                 remedy=f"look for rpc_crashed request={number} in its log, and report it",
             )
         code = grpc.StatusCode[expected.grpc_status]
@@ -98,7 +98,7 @@ def _kind_of(handler: Any) -> str:
 
 
 def _expected(error: Exception) -> SwarmPyError | None:
-    """Return the SwarmPyError that `error` is, or that a TaskGroup made a group of."""
+    """Return the SwarmPyError in `error`, unwrapping exception groups; None for a bug."""
     if isinstance(error, SwarmPyError):
         return error
     if isinstance(error, ExceptionGroup):
@@ -111,7 +111,7 @@ def _expected(error: Exception) -> SwarmPyError | None:
 def _details(code: grpc.StatusCode, summary: str, error: SwarmPyError) -> bytes:
     message = error.message
     if len(message) > MESSAGE_MAX_CHARS:
-        message = message[:MESSAGE_MAX_CHARS] + " … (cut)"
+        message = message[:MESSAGE_MAX_CHARS] + " … (truncated)"
     detail = ErrorDetail(
         error=type(error).__name__, message=message, remedy=error.remedy, fields=error.fields
     )

@@ -1,7 +1,6 @@
-"""Carries errors across gRPC: what a handler raises is raised again at the caller, same class.
+"""Converts gRPC errors on the client back into the SwarmPyError that the handler raised.
 
-A SwarmPyError becomes a gRPC status with an ErrorDetail in `grpc-status-details-bin`: see
-error_interceptor.py. Here is how callers read it.
+The server sends an ErrorDetail in `grpc-status-details-bin`; see error_interceptor.py.
 """
 
 from __future__ import annotations
@@ -27,8 +26,9 @@ from swarmpy.pb.errors_pb2 import ErrorDetail, Status
 
 DETAILS_KEY: Final = "grpc-status-details-bin"
 BROKEN_OFF: Final = "Internal error from Core"
-"""What grpc.aio says when a stream is refused in the moment of a write: the status that came
-with the refusal is lost, so all that is known is that trying again may help."""
+"""The grpc.aio message when a stream is rejected during a write. The rejection's status is lost, so
+the only safe conclusion is that a retry may help.
+"""
 
 _CLASS_OF_STATUS: Final[dict[grpc.StatusCode, type[SwarmPyError]]] = {
     grpc.StatusCode.UNAVAILABLE: Unavailable,
@@ -39,7 +39,7 @@ _CLASS_OF_STATUS: Final[dict[grpc.StatusCode, type[SwarmPyError]]] = {
     grpc.StatusCode.UNIMPLEMENTED: WrongState,
     grpc.StatusCode.RESOURCE_EXHAUSTED: InvalidInput,
 }
-"""For statuses without details: gRPC itself made them."""
+"""Error classes for statuses without details, which gRPC itself generates."""
 _IN_TRANSIT: Final = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
@@ -53,7 +53,7 @@ _IN_TRANSIT: Final = frozenset(
 
 @contextmanager
 def errors_from_the_wire() -> Iterator[None]:
-    """Raise what the other side raised, instead of gRPC's errors, within a block."""
+    """Convert gRPC errors raised in the block into SwarmPyErrors."""
     try:
         yield
     except grpc.RpcError as error:
@@ -66,7 +66,7 @@ def raise_from(error: grpc.RpcError) -> NoReturn:
 
 
 def error_of(error: grpc.RpcError) -> SwarmPyError:
-    """Return the error that the other side raised, or what it means that gRPC failed."""
+    """Return the error that the server raised, or one that describes the transport failure."""
     assert isinstance(error, grpc.aio.AioRpcError), f"not an error of a call: {error!r}"
     detail = _detail_of(error)
     if detail is None:
@@ -99,17 +99,17 @@ def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
     match error.code():
         case grpc.StatusCode.UNAVAILABLE if "unix:" in said:
             return DaemonUnreachable(
-                "no swarmpy daemon answers on this machine",
-                remedy="start one with swarmpy init or swarmpy join; swarmpy doctor looks closer",
+                "no swarmpy daemon is running on this host",
+                remedy="start one with swarmpy init or swarmpy join; run swarmpy doctor for details",
             )
         case grpc.StatusCode.UNIMPLEMENTED:
             return WrongState(
-                f"the node that answers does not know this call: {said}",
+                f"the node does not support this call: {said}",
                 remedy="run the same version of swarmpy on both sides (swarmpy version)",
             )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            return TimedOut("no answer in time", remedy="try again, or give it a longer --timeout")
+            return TimedOut("the request timed out", remedy="try again or use a longer --timeout")
         case grpc.StatusCode.INTERNAL if said == BROKEN_OFF:
-            return Unavailable("the other side ended the call while this one was still sending")
+            return Unavailable("the server closed the call while the request was being sent")
         case code:
             return _CLASS_OF_STATUS.get(code, SwarmPyError)(said)

@@ -1,4 +1,4 @@
-"""Whole messages on a byte stream: a 4-byte big-endian length, then a protobuf message."""
+"""Length-prefixed messages on a byte stream: a 4-byte big-endian length, then protobuf."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError, Message
 from swarmpy.errors import InvalidInput
 
 FRAME_MAX_BYTES: Final = 64 * 1024
-"""A join needs a few kilobytes; whoever announces more is not one of us."""
+"""A join needs a few kilobytes, so a larger frame is not from a SwarmPy node."""
 
 M = TypeVar("M", bound=Message)
 
@@ -22,8 +22,8 @@ async def read_frame(
     """Return the next message.
 
     Raises:
-        InvalidInput: it is too long, or not what it should be.
-        asyncio.IncompleteReadError: the other end hung up.
+        InvalidInput: the frame is too long or cannot be decoded.
+        asyncio.IncompleteReadError: the peer closed the connection.
     """
     (length,) = struct.unpack(">I", await reader.readexactly(4))
     if length > max_bytes:
@@ -31,11 +31,11 @@ async def read_frame(
     try:
         return kind.FromString(await reader.readexactly(length))
     except DecodeError as error:
-        raise InvalidInput(f"a frame does not hold a {kind.__name__}") from error
+        raise InvalidInput(f"a frame does not contain a valid {kind.__name__}") from error
 
 
 async def write_frame(writer: asyncio.StreamWriter, message: Message) -> None:
-    """Send one message. Raises OSError when the other end is gone."""
+    """Send one message. Raises OSError if the connection is closed."""
     put_frame(writer, message)
     await writer.drain()
 
@@ -43,7 +43,7 @@ async def write_frame(writer: asyncio.StreamWriter, message: Message) -> None:
 def put_frame(
     writer: asyncio.StreamWriter, message: Message, max_bytes: int = FRAME_MAX_BYTES
 ) -> None:
-    """Let a message wait for the other end to take it."""
+    """Buffer one message for sending, without waiting for it to drain."""
     data = message.SerializeToString()
     assert len(data) <= max_bytes, f"{type(message).__name__} has {len(data)} bytes"
     writer.write(struct.pack(">I", len(data)) + data)

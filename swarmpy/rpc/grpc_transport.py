@@ -1,4 +1,4 @@
-"""gRPC between nodes: mutual TLS 1.3, and certificates that are renewed while it runs."""
+"""gRPC servers and channels between nodes: mutual TLS 1.3 with live certificate renewal."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from swarmpy.rpc.grpc_channel import (
 from swarmpy.security.node_identity import NodeIdentity
 
 CALLS_MAX: Final = 4096
-"""At once on one server; every agent keeps one open."""
+"""Maximum concurrent calls on one server. Every agent keeps one open."""
 
 _SERVER: Final[list[tuple[str, int]]] = [
     ("grpc.max_receive_message_length", REQUEST_MAX_BYTES),
@@ -36,7 +36,7 @@ _SERVER: Final[list[tuple[str, int]]] = [
     *KEEPALIVE,
     ("grpc.http2.min_ping_interval_without_data_ms", 5_000),
     ("grpc.keepalive_permit_without_calls", 1),
-    ("grpc.so_reuseport", 0),  # otherwise two daemons share a port and nobody notices
+    ("grpc.so_reuseport", 0),  # otherwise two daemons could silently share a port
 ]
 
 _SERVED: Final = [
@@ -48,7 +48,7 @@ Register = Callable[[grpc.aio.Server], None]
 
 
 class GrpcServer:
-    """A server that answers; `stop` ends it."""
+    """A running gRPC server."""
 
     def __init__(self, server: grpc.aio.Server, address: str, healthy: HealthServicer) -> None:
         self._server = server
@@ -61,13 +61,13 @@ class GrpcServer:
         return self._address
 
     async def stop(self, grace_s: float) -> None:
-        """Say that it goes, take no new calls, and end those that last longer than the grace."""
+        """Report NOT_SERVING, reject new calls, and cancel those still running after `grace_s`."""
         await self._healthy.enter_graceful_shutdown()
         await self._server.stop(grace_s)
 
 
 class GrpcTransport:
-    """seams.Transport over real sockets. `identity` is asked again at every handshake."""
+    """Implements `interfaces.Transport` over sockets. `identity` is called for each handshake."""
 
     def __init__(self, identity: Callable[[], NodeIdentity]) -> None:
         self._identity = identity
@@ -77,14 +77,14 @@ class GrpcTransport:
         return hash(self._identity())
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        """Return a channel that keeps the certificate of now: make a new one for each session."""
+        """Return a channel that keeps the current certificate. Create a new one per session."""
         return channel_to(address, self._identity())
 
     async def serve(self, address: str, register: Register) -> GrpcServer:
-        """Serve what `register` adds, health and reflection, to nodes of the swarm.
+        """Serve the services added by `register`, plus health and reflection, to swarm nodes.
 
         Raises:
-            WrongState: the address is taken, or not this machine's.
+            WrongState: the address is in use or does not belong to this host.
         """
         server, healthy = _server(register)
         try:
@@ -101,7 +101,7 @@ class GrpcTransport:
         shown = self._identity()
 
         def newer() -> grpc.ServerCertificateConfiguration | None:
-            # gRPC asks at every handshake, from a thread of its own; None keeps what it has.
+            # gRPC calls this from its own thread at every handshake. None keeps the certificate.
             nonlocal shown
             current = self._identity()
             if current == shown:
@@ -111,29 +111,29 @@ class GrpcTransport:
 
         return grpc.dynamic_ssl_server_credentials(
             _certificates(shown),
-            newer,  # type: ignore[arg-type]  # the stubs do not know that None is an answer
+            newer,  # type: ignore[arg-type]  # the stubs do not allow None
             require_client_authentication=True,
         )
 
 
 async def serve_local(path: Path, register: Register) -> GrpcServer:
-    """Serve on a socket file (mode 0600) to whoever may open it.
+    """Serve on a Unix socket. Its file mode (0600) is the only access control.
 
     Raises:
-        WrongState: somebody serves there already, or the path is too long.
+        WrongState: the socket is already in use, or the path is too long.
     """
     if len(os.fsencode(path)) > SOCKET_PATH_MAX_BYTES:
         raise WrongState(
-            f"{path} is too long for a socket's path",
+            f"{path} is too long for a Unix socket path",
             remedy=f"choose a state directory of fewer than {SOCKET_PATH_MAX_BYTES} characters",
         )
     if answers(path):
         raise WrongState(
-            f"a swarmpy daemon serves {path} already",
+            f"a swarmpy daemon is already listening on {path}",
             remedy="use it, or stop it first; another node needs a state directory of its own",
         )
     server, healthy = _server(register)
-    # The file must never be open to others, not even between its making and a chmod.
+    # Use a umask, because a later chmod would leave the socket briefly open to other users.
     before = os.umask(0o177)
     try:
         server.add_insecure_port(f"unix:{path}")
@@ -167,7 +167,7 @@ def _certificates(identity: NodeIdentity) -> grpc.ServerCertificateConfiguration
 
 
 def answers(path: Path) -> bool:
-    """Return whether somebody listens on a socket file; a stale one, or none, does not."""
+    """Return whether a process listens on a Unix socket. False for a stale or missing file."""
     with socket.socket(socket.AF_UNIX) as probe:
         try:
             probe.connect(os.fspath(path))

@@ -1,4 +1,4 @@
-"""Asks a task over HTTP whether it is well."""
+"""A minimal HTTP GET client for health probes and lifecycle hooks."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.address import join_address
 
 ANSWER_MAX_BYTES: Final = 8192
-"""Of a status line and what comes with it."""
+"""Read buffer limit for the response's status line."""
 
 
 async def http_get(host: str, port: int, action: HttpAction) -> str:
-    """Return "" when the status is 200 to 399, else why not.
+    """Return "" if the status is 200 to 399, otherwise the reason for the failure.
 
-    Raises OSError, ValueError, IncompleteReadError: it cannot be asked, or hung up.
+    Raises OSError, ValueError or IncompleteReadError if the request cannot be sent or the server
+    closes the connection.
     """
     headers = {"host": join_address(host, port), "user-agent": "swarmpy-probe", "accept": "*/*"}
     headers |= {name.lower(): value for name, value in action.headers.items()}
@@ -32,16 +33,16 @@ async def http_get(host: str, port: int, action: HttpAction) -> str:
         try:
             line = await reader.readuntil(b"\n")
         except asyncio.LimitOverrunError:
-            return "its answer is no HTTP"
+            return "the response is not HTTP"
     version, _, rest = line.partition(b" ")
     status = rest[:3].decode(errors="replace")
     if not version.startswith(b"HTTP/") or not status.isdecimal():
-        return "its answer is no HTTP"
+        return "the response is not HTTP"
     return "" if 200 <= int(status) < 400 else f"HTTP status {status}"
 
 
 def _unverified() -> ssl.SSLContext:
-    """A probe asks whether something answers, not who it is."""
+    """Probes check availability, not identity, so the certificate is not verified."""
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

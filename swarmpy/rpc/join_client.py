@@ -1,11 +1,11 @@
-"""The joining node's half of a join: know the swarm first, then show the secret.
+"""The client side of a join. The node verifies the swarm before it sends the token's secret.
 
 joining node                                        manager
-| ---- TLS, nobody checked, "swarmpy-join/1" -------> |
-| <--- JoinOffer: the authority's certificate ------- |
-its digest is the token's? the other end's
-certificate is signed by it, for a manager?
-| ---- JoinRequest: the secret, the key to sign ----> |
+| ---- TLS, unverified, "swarmpy-join/1" -----------> |
+| <--- JoinOffer: the CA certificate ---------------- |
+check that its digest matches the token and that
+it signed the server's manager certificate
+| ---- JoinRequest: the secret and a CSR -----------> |
 | <--- JoinResponse: the node's certificate --------- |
 """
 
@@ -40,21 +40,21 @@ from swarmpy.security.tokens import parse
 from swarmpy.security.trust import is_issued_by, split_roots
 
 JOIN_TIMEOUT_S: Final = 30.0
-"""A manager that has to reach the leader, and commit, takes a second or two."""
+"""A manager needs a second or two to reach the leader and commit."""
 
 
 async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> JoinResponse:
-    """Ask the manager whose cluster port is at `address` for a certificate.
+    """Request a node certificate from the manager whose cluster port is at `address`.
 
-    `now_ms` is this machine's time; managers refuse clocks that are far from theirs.
+    `now_ms` is this host's time. Managers reject a clock that is far from their own.
 
-    Returns: a response without error, with the authority's certificate filled in.
+    Returns: a successful response with the CA certificate filled in.
 
     Raises:
-        TokenRefused: no token, another swarm's, unknown, expired or used up.
-        InvalidInput: the address or this machine's clock is wrong.
-        PermissionDenied: a worker, or an impostor, answers there.
-        Unavailable: nobody answers in time, or there is no leader now.
+        TokenRefused: the token is malformed, for another swarm, unknown, expired or used up.
+        InvalidInput: the address or this host's clock is wrong.
+        PermissionDenied: the server is a worker or an impostor.
+        Unavailable: there was no response in time, or the swarm has no leader.
     """
     token = parse(token_text)
     request = JoinRequest(
@@ -88,7 +88,7 @@ async def rejoin(
         token = parse(token_text)
         if token.ca_digest not in ca_digests:
             raise TokenRefused(
-                "this token is for another swarm than this node's",
+                "this token is for another swarm, not the one this node belongs to",
                 remedy=f"on a manager of its swarm: swarmpy token create --node {identity.node_id}",
             )
         request.token_id, request.secret = token.token_id, token.secret
@@ -113,21 +113,21 @@ async def _exchange(address: str, ca_digests: list[str], request: JoinRequest) -
             finally:
                 await hang_up(writer)
     except TimeoutError as error:
-        raise _broken_off(address, f"no answer within {JOIN_TIMEOUT_S:g} s") from error
+        raise _broken_off(address, f"no response within {JOIN_TIMEOUT_S:g} s") from error
     except (OSError, asyncio.IncompleteReadError) as error:
-        raise _broken_off(address, "the manager hung up") from error
+        raise _broken_off(address, "the manager closed the connection") from error
 
 
 async def dial_join(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]:
-    """Connect to whoever answers; return its certificate (DER) too, for `verify_offer`.
+    """Connect without verifying the server. Also return its DER certificate for `verify_offer`.
 
     Raises:
-        Unavailable: nobody answers, or not in the joining protocol.
+        Unavailable: the connection failed, or the server does not support the join protocol.
     """
     transport = await open_tls(address, join_context(JOIN_PROTOCOL), JOIN_PROTOCOL, None)
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     leaf_der = tls.getpeercert(binary_form=True)
-    assert leaf_der, "a TLS server always shows a certificate"
+    assert leaf_der, "a TLS server always presents a certificate"
     return *streams_of(transport), leaf_der
 
 
@@ -142,7 +142,7 @@ async def _converse(
     root = _pinned_root(offer, ca_digests, leaf_der)
     if root is None and not request.token_id:
         raise Unavailable(
-            "a manager of another swarm answers at this address",
+            "the manager at this address belongs to another swarm",
             remedy="check the address; if this node was removed and the CA was rotated since: "
             "swarmpy leave --force, then join again",
         )
@@ -185,21 +185,21 @@ def _pinned_root(offer: JoinOffer, ca_digests: list[str], leaf_der: bytes) -> by
     raise Unavailable(
         "the swarm is rotating its CA, and this manager's certificate is not from the CA that "
         "the token or this node trusts",
-        remedy="try again in a few seconds; if that fails, make a new token: swarmpy token create",
+        remedy="try again in a few seconds; if that fails, create a new token: swarmpy token create",
     )
 
 
 def _check_issued(certificate_pem: bytes, csr_pem: bytes, ca_pem: bytes) -> None:
     certificate = read_certificate(certificate_pem)
     if not is_issued_by(certificate, ca_pem):
-        raise PermissionDenied("the manager gave a certificate of another authority")
+        raise PermissionDenied("the manager returned a certificate signed by another CA")
     if certificate.public_key() != x509.load_pem_x509_csr(csr_pem).public_key():
-        raise InvalidInput("the manager gave a certificate for another key than this node's")
+        raise InvalidInput("the manager returned a certificate that does not match this node's key")
 
 
 def _broken_off(address: str, why: str) -> Unavailable:
     return Unavailable(
-        f"joining through {address} was broken off: {why}",
-        remedy="try again; if the token was used up by this, make another on a manager: "
+        f"joining through {address} was interrupted: {why}",
+        remedy="try again; if the token is now used up, create another on a manager: "
         "swarmpy token create",
     )

@@ -1,4 +1,4 @@
-"""Tries the ways to other nodes: whether a port can be reached, and how large a packet may be."""
+"""Probes the network path to other nodes: port reachability and path MTU."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarmpy.rpc.address import split_address
 
 PORT_TIMEOUT_S: Final = 2.0
 MTU_PATIENCE_S: Final = 0.3
-"""How long a router may take to say that a packet was too large for it."""
+"""How long to wait for a router's ICMP "packet too big" error."""
 DISCARD_PORT: Final = 9
 HEADERS_BYTES: Final = {socket.AF_INET: 28, socket.AF_INET6: 48}
 _IP_MTU_DISCOVER, _IP_PMTUDISC_DO, _IP_MTU = 10, 2, 14
@@ -22,10 +22,10 @@ _IPV6_MTU_DISCOVER, _IPV6_MTU = 23, 24
 
 
 class MachineWays:
-    """Implements `seams.Ways`."""
+    """Implements the path prober interface with this host's sockets."""
 
     async def try_port(self, target: ProbeTarget) -> PortProbe:
-        """Return how long it takes to connect to a port, or why that cannot be."""
+        """Connect to a port and return the time it took, or the error."""
         loop = asyncio.get_running_loop()
         tried = PortProbe(address=target.address, purpose=target.purpose)
         began = loop.time()
@@ -45,10 +45,10 @@ class MachineWays:
         return tried
 
     async def mtu_to(self, host: str) -> int:
-        """Return the size of the largest packet that goes to `host` whole; 0 where nobody says.
+        """Return the path MTU to `host`, or 0 if it cannot be determined.
 
-        One packet as large as this machine may send is sent where nobody listens. A router on the
-        way for which it is too large says so, unless a firewall keeps it from that.
+        Sends one packet of the local MTU to the discard port. A router with a smaller MTU replies
+        with an ICMP error, unless a firewall drops it.
         Source: RFC 1191 and ip(7), IP_MTU.
         """
         family = socket.AF_INET6 if ":" in host else socket.AF_INET

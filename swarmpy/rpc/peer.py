@@ -1,4 +1,4 @@
-"""Who is on the other end of a call or a connection."""
+"""The authenticated identity of the caller of a gRPC call or a cluster port connection."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from swarmpy.security.trust import issuer_name
 
 
 class PeerCertificate(NamedTuple):
-    """What decides whether a caller's certificate is still accepted. Empty fields are unknown."""
+    """The fields that decide whether a certificate is still accepted. Empty means unknown."""
 
     account_id: str = ""
     serial: str = ""
@@ -44,7 +44,7 @@ class PeerCertificate(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A node, or with `local` somebody who may open this node's own socket file."""
+    """A node, an account, or (with `local`) a client of this node's Unix socket."""
 
     node_id: str
     """Empty for local callers."""
@@ -52,7 +52,7 @@ class Peer:
     cluster_id: str
     local: bool = False
     account_id: str = ""
-    """Of somebody who is no node, and may do what the roles of this account allow."""
+    """Set for an account instead of a node. The account's roles define its permissions."""
     certificate: PeerCertificate = field(default_factory=PeerCertificate, compare=False, repr=False)
 
     @property
@@ -63,28 +63,28 @@ class Peer:
 NODE_ID_KEY = "swarmpy_node_id"
 ROLE_KEY = "swarmpy_role"
 CLUSTER_ID_KEY = "swarmpy_cluster_id"
-"""What a transport inside one process, without certificates, puts into `auth_context()`."""
+"""The `auth_context()` keys that the in-memory transport sets instead of a certificate."""
 
 LOCAL = Peer("", NODE_ROLE_MANAGER, "", local=True)
-"""Whoever may open the socket file (mode 0600) owns this node, and is trusted as it is."""
+"""A caller that can open the Unix socket (mode 0600) owns this node and is fully trusted."""
 
 
 def peer_of(context: grpc.aio.ServicerContext[Any, Any]) -> Peer:
-    """Return who makes a call, as the transport proved it; request metadata counts nothing.
+    """Return the caller as authenticated by the transport. Request metadata is ignored.
 
     Raises:
-        PermissionDenied: the transport proved nothing, or with less than TLS 1.3.
+        PermissionDenied: the caller is unauthenticated or uses a TLS version before 1.3.
     """
     proofs = context.auth_context()
     if certificates := proofs.get("x509_pem_cert"):
         if b"TLSv1.3" not in proofs.get("ssl_tls_version", ()):
-            raise PermissionDenied("this swarm speaks TLS 1.3 and nothing older")
+            raise PermissionDenied("this swarm requires TLS 1.3")
         return _peer_of_pem(bytes(next(iter(certificates))))
     if "transport_security_type" not in proofs and NODE_ID_KEY in proofs:
         return _peer_in_memory(proofs)
     if str(context.peer()).startswith("unix:"):
         return LOCAL
-    raise PermissionDenied("this call came without a certificate")
+    raise PermissionDenied("this call requires a client certificate")
 
 
 def peer_of_certificate(certificate: x509.Certificate) -> Peer:
@@ -112,10 +112,10 @@ def _peer_of_pem(pem: bytes) -> Peer:
 
 
 def _peer_in_memory(proofs: Mapping[str, Iterable[bytes]]) -> Peer:
-    """Trust what a transport without sockets says of its callers.
+    """Return the identity asserted by the in-memory transport.
 
-    gRPC itself can never come here: it fills in `transport_security_type` for every
-    connection, encrypted or not, and callers cannot add or take away a key.
+    A real gRPC connection cannot reach this: gRPC sets `transport_security_type` for every
+    connection, encrypted or not, and callers cannot add or remove keys.
     """
     node_id, role, cluster_id = (
         b"".join(proofs.get(key, ())).decode() for key in (NODE_ID_KEY, ROLE_KEY, CLUSTER_ID_KEY)

@@ -1,4 +1,4 @@
-"""A transport read and written as asyncio's streams."""
+"""Wraps an asyncio transport in a StreamReader and a StreamWriter."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 def streams_of(transport: asyncio.Transport) -> Streams:
-    """Return streams on a transport that nobody reads from yet."""
+    """Return streams for a transport that has not started reading."""
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(loop=loop)
     lines = asyncio.StreamReaderProtocol(reader, loop=loop)

@@ -1,4 +1,4 @@
-"""Serves by streams on the cluster port: for what is said once, such as joining."""
+"""Adapts stream-based handlers to the cluster port, for short exchanges such as a join."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ StreamHandler: TypeAlias = Callable[
 def on_streams(
     handler: StreamHandler,
 ) -> Callable[[asyncio.Transport, Peer | None], Awaitable[None]]:
-    """Return a handler for the cluster port that serves by streams."""
+    """Wrap a stream-based handler as a cluster port handler."""
 
     async def serve(transport: asyncio.Transport, peer: Peer | None) -> None:
         reader, writer = streams_of(transport)

@@ -1,9 +1,10 @@
-"""TLS on a socket as an asyncio transport, in one layer: bytes that arrive are with the protocol
-in the same turn of the loop, and what is written is on the socket when `write` returns.
+"""A single-layer asyncio TLS transport.
 
-asyncio's own has two transports and two protocols on each other, which cost more than the
-cryptography. One that is new here does not read yet: whoever takes it sets its protocol, then
-calls `resume_reading`.
+Received bytes reach the protocol in the same event loop iteration, and `write` sends to the socket
+immediately. asyncio's own TLS support stacks two transports and two protocols, which costs more
+than the cryptography.
+
+A new transport starts with reading paused: set its protocol, then call `resume_reading`.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ from contextlib import suppress
 from typing import Any, Final
 
 READ_BYTES: Final = 64 << 10
-"""Taken from the socket at once."""
+"""Maximum bytes per socket read."""
 RECORD_BYTES: Final = 16 << 10
-"""The most that TLS has in one record."""
+"""Maximum payload of one TLS record."""
 PAUSE_BYTES: Final = 64 << 10
-"""More than this waiting to be sent, and the protocol is asked to pause."""
+"""High-water mark of the write buffer, above which the protocol is paused."""
 
 
 async def shake_hands(
@@ -30,12 +31,12 @@ async def shake_hands(
     server_side: bool = False,
     server_name: str | None = None,
 ) -> TlsTransport:
-    """Return a transport once both ends have agreed; the socket is non-blocking and connected.
+    """Run the TLS handshake on a connected, non-blocking socket and return a transport.
 
-    The socket is closed when this raises or is cancelled.
+    The socket is closed if this raises or is cancelled.
 
     Raises:
-        OSError: the other end hung up, or is not to be trusted (ssl.SSLError).
+        OSError: the peer closed the connection or failed verification (ssl.SSLError).
     """
     loop = asyncio.get_running_loop()
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -49,13 +50,13 @@ async def shake_hands(
         await loop.sock_sendall(sock, outgoing.read())
         return TlsTransport(sock, tls, incoming, outgoing)
     except BaseException:
-        _send_last(sock, outgoing.read())  # an alert that says why
+        _send_last(sock, outgoing.read())  # the TLS alert with the reason
         sock.close()
         raise
 
 
 class TlsTransport(asyncio.Transport):
-    """`close` sends what waits; `abort` does not. Made by `shake_hands`."""
+    """Created by `tls_handshake`. `close` flushes buffered data; `abort` discards it."""
 
     def __init__(
         self,
@@ -72,7 +73,7 @@ class TlsTransport(asyncio.Transport):
         self._protocol: asyncio.Protocol = asyncio.Protocol()
         self._received = memoryview(bytearray(READ_BYTES))
         self._waiting = bytearray()
-        """Sealed, and not taken by the socket yet."""
+        """Encrypted bytes that the socket has not accepted yet."""
         self._reads = False
         self._closing = False
         self._asked_to_pause = False
@@ -108,10 +109,10 @@ class TlsTransport(asyncio.Transport):
         if not self._reads and not self._closing:
             self._reads = True
             self._loop.add_reader(self._sock, self._read_ready)
-            self._loop.call_soon(self._open_received)  # came along with the handshake
+            self._loop.call_soon(self._open_received)  # data that arrived with the handshake
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Seal and send; what the socket does not take now is sent later."""
+        """Encrypt and send, buffering whatever the socket does not accept now."""
         if self._closing:
             return
         rest = memoryview(data)
@@ -143,10 +144,10 @@ class TlsTransport(asyncio.Transport):
         self._end_soon(None)
 
     async def wait_closed(self) -> None:
-        """Return when the socket is closed and the protocol knows."""
+        """Wait until the socket is closed and the protocol has been notified."""
         await asyncio.shield(self._ended)
 
-    # --- in
+    # --- receiving
 
     def _read_ready(self) -> None:
         try:
@@ -163,7 +164,7 @@ class TlsTransport(asyncio.Transport):
             self._hear_end()
 
     def _open_received(self) -> None:
-        """Pass on what is there. When the protocol raises, that is the end."""
+        """Decrypt received data and deliver it. An error in the protocol aborts the transport."""
         if not self._reads:
             return
         pieces: list[bytes] = []
@@ -174,7 +175,7 @@ class TlsTransport(asyncio.Transport):
                 pieces.append(self._tls.read(RECORD_BYTES))
                 is_over = not pieces[-1]
         except ssl.SSLWantReadError:
-            pass  # the rest of a record is on its way
+            pass  # the record is incomplete
         except OSError as error:
             failure = error
         if self._outgoing.pending:
@@ -201,7 +202,7 @@ class TlsTransport(asyncio.Transport):
             self._protocol.eof_received()
             self.close()
 
-    # --- out
+    # --- sending
 
     def _send_sealed(self) -> None:
         sealed = self._outgoing.read()
@@ -237,7 +238,7 @@ class TlsTransport(asyncio.Transport):
                 self._say_goodbye()
 
     def _pace(self) -> None:
-        """Ask the protocol to pause while much waits, and to go on when nothing does."""
+        """Pause the protocol above the high-water mark, and resume it once the buffer is empty."""
         if not self._asked_to_pause and len(self._waiting) > PAUSE_BYTES:
             self._asked_to_pause = True
             self._protocol.pause_writing()
@@ -245,17 +246,17 @@ class TlsTransport(asyncio.Transport):
             self._asked_to_pause = False
             self._protocol.resume_writing()
 
-    # --- the end
+    # --- closing
 
     def _say_goodbye(self) -> None:
-        """Tell the other end that this was all. Its own goodbye is not waited for."""
+        """Send close_notify and close without waiting for the peer's."""
         with suppress(OSError):
             self._tls.unwrap()
         _send_last(self._sock, self._outgoing.read())
         self._end_soon(None)
 
     def _end_soon(self, error: OSError | None) -> None:
-        """Let go of the socket now, and tell the protocol in the next turn."""
+        """Close the socket now and notify the protocol in the next loop iteration."""
         self.pause_reading()
         self._closing = True
         if self._sock.fileno() < 0:
@@ -282,12 +283,12 @@ def _has_shaken_hands(tls: ssl.SSLObject) -> bool:
 async def _some_of(sock: socket.socket) -> bytes:
     data = await asyncio.get_running_loop().sock_recv(sock, READ_BYTES)
     if not data:
-        raise ConnectionResetError("the other end hung up during the handshake")
+        raise ConnectionResetError("the peer closed the connection during the handshake")
     return data
 
 
 def _send_last(sock: socket.socket, data: bytes) -> None:
-    """Send a few bytes if that is possible now: nobody waits for them."""
+    """Send a few bytes on a best-effort basis, without blocking."""
     with suppress(OSError):
         sock.send(data)
 
@@ -295,5 +296,5 @@ def _send_last(sock: socket.socket, data: bytes) -> None:
 def _name_of(sock: socket.socket) -> Any:
     try:
         return sock.getpeername()
-    except OSError:  # it has gone already
+    except OSError:  # already disconnected
         return None

@@ -1,4 +1,4 @@
-"""Applies one transaction to the tables: all of it, or, when it is stale, nothing."""
+"""Applies one transaction to the tables atomically, or drops it if it is stale."""
 
 from __future__ import annotations
 
@@ -15,28 +15,26 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
 EVENTS_KEPT = 1000
-"""Rows of the events table; the oldest go first."""
+"""Maximum size of the events table. The oldest events are removed first."""
 
 _ID = attrgetter("id")
 _as_change = partial(tuple.__new__, RowChange)
-"""`RowChange._make` without a call in Python for each row."""
+"""Same as `RowChange._make`, but avoids a Python-level call per row."""
 
 
 class Run(NamedTuple):
-    """Rows of one table in a transaction: all are put, or all removed."""
+    """A transaction's rows for one table, which are either all written or all removed."""
 
     table: Table[Any]
     rows: dict[str, Any]
-    """By id; of one that is removed, its `RowVersion`."""
+    """By id. A removed row is represented by its `RowVersion`."""
     before: list[Any]
-    """Each as it is stored, or None."""
+    """The currently stored version of each row, or None."""
     removes: bool
 
 
 def runs_of(view: View, transaction: Transaction) -> list[Run] | RowVersion:
-    """Return what a transaction asks for; or the first row that is no longer what the transaction
-    was decided on.
-    """
+    """Return a transaction's changes grouped by table, or the first row whose version is stale."""
     for check in transaction.checks:
         if _version(view.table(check.table).find(check.id)) != check.version:
             return check
@@ -59,7 +57,7 @@ def _grouped(transaction: Transaction) -> Iterator[tuple[str, list[Any], bool]]:
 
 
 def perform(view: View, index: int, now_ms: int, runs: Iterable[Run]) -> tuple[RowChange, ...]:
-    """Make the changes, which must not be stale; return them, and what else that led to."""
+    """Apply changes that are not stale. Return them, plus the removals of expired events."""
     changes: list[RowChange] = []
     for table, rows, before, removes in runs:
         name = table.schema.name

@@ -1,4 +1,4 @@
-"""Notices, in tests, who wrote to a row that they were only given to read."""
+"""Test aid that detects writes to rows outside of a transaction."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from swarmpy.store.view import View
 
 
 class WriteGuard:
-    """Remembers every row as bytes; `check` asserts that each is still what it was."""
+    """Keeps a serialized copy of every row. `check` asserts that no row was modified in place."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -32,5 +32,5 @@ class WriteGuard:
         """Raise AssertionError naming the first row that was written to."""
         for (table, row_id), (row, before) in self._seen.items():
             assert row.SerializeToString(deterministic=True) == before, (
-                f"somebody wrote to {table}/{row_id} outside of store.update()"
+                f"{table}/{row_id} was modified outside of store.update()"
             )

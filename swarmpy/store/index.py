@@ -1,4 +1,4 @@
-"""The ids of a table's rows by something else than the id."""
+"""Secondary index: maps a value to the ids of the rows that have it."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from swarmpy.store.tables import ValuesOf
 
 
 class Index:
-    """Under each value, rows are in the order in which they came to have it."""
+    """The rows under a value are ordered by when they acquired that value."""
 
     def __init__(self, values_of: ValuesOf, rows: Mapping[str, Any]) -> None:
         self._values_of = values_of
         self._found: dict[str, str | dict[str, None]] = {}
-        """Value -> the id of the one row that has it, or those of all. Most names are one row's."""
+        """Value -> a single row id (the common case for names), or an ordered set of ids."""
         self.add(rows)
 
     def ids(self, value: str) -> Collection[str]:
-        """Return those of the rows that have a value."""
+        """Return the ids of the rows that have `value`."""
         found = self._found.get(value, ())
         return (found,) if isinstance(found, str) else found
 
     def known(self, values: Iterable[str]) -> Iterator[str]:
-        """Yield those of the values that a row has."""
+        """Yield the values that at least one row has."""
         return filter(self._found.__contains__, values)
 
     def shared(self) -> Iterator[str]:
@@ -32,7 +32,7 @@ class Index:
         return (value for value, ids in found if not isinstance(ids, str) and len(ids) > 1)
 
     def add(self, rows: Mapping[str, Any]) -> None:
-        """Take in new rows."""
+        """Index new rows."""
         found, values_of = self._found, self._values_of
         for row_id, row in rows.items():
             for value in values_of(row):
@@ -43,7 +43,7 @@ class Index:
                     found[value] = {ids: None, row_id: None}
 
     def remove(self, rows: Mapping[str, Any]) -> None:
-        """Forget rows, which are as they were taken in."""
+        """Remove rows, which must be unchanged since they were indexed."""
         found, values_of = self._found, self._values_of
         for row_id, row in rows.items():
             for value in set(values_of(row)):
@@ -54,7 +54,7 @@ class Index:
                     del ids[row_id]
 
     def replace(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> None:
-        """Take in what each of the old rows has become."""
+        """Reindex rows that were replaced by new versions."""
         values_of = self._values_of
         moved = {key: row for key, row in old.items() if values_of(row) != values_of(new[key])}
         self.remove(moved)

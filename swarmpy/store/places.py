@@ -1,6 +1,6 @@
-"""What a decision read and what it writes, so that those that do not meet are agreed on at once.
+"""Read and write sets, which allow transactions that do not overlap to commit concurrently.
 
-Optimistic concurrency control with read and write sets: Kung and Robinson, 1981.
+Source: Kung and Robinson 1981, optimistic concurrency control.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from swarmpy.store.tables import Schema
 M = TypeVar("M")
 
 Reads: TypeAlias = defaultdict[str, set[str]]
-"""What was asked of one table: an index, or one of the following -> the values."""
+"""The read set of one table: index name (or ID or ALL) -> the values that were looked up."""
 ID: Final = "id"
 ALL: Final = "all"
 
 
 class NotedTable(Table[M]):
-    """A table as it is, and what was read of it."""
+    """A table that shares the rows of another and records every read."""
 
     def __init__(self, table: Table[M]) -> None:
         vars(self).update(vars(table))
@@ -62,16 +62,16 @@ class NotedTable(Table[M]):
 
 
 class Places:
-    """Where readers of one table find what a transaction changes."""
+    """A transaction's write set for one table: the ids and index values that it changes."""
 
     def __init__(self, schema: Schema, ids: Collection[str], rows: Sequence[Any]) -> None:
-        """`rows` are those of the ids, as they are and as they are to be."""
+        """`rows` holds both the old and the new versions of the rows in `ids`."""
         self.schema = schema
         self._rows = rows
         self._values = {ALL: {ALL}, ID: set(ids)}
 
     def meet(self, reads: Reads) -> bool:
-        """Say whether any of them was read."""
+        """Return whether this write set overlaps a read set."""
         return any(not self._of(index).isdisjoint(values) for index, values in reads.items())
 
     def _of(self, index: str) -> set[str]:

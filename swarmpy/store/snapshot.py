@@ -1,7 +1,7 @@
-"""The whole store as bytes, made piece by piece while the store goes on changing.
+"""Serializes the store in pieces while it continues to change.
 
-A row is replaced as a whole and never written to once it is in a table, so a list of the rows
-is a consistent picture: taking it is all that has to happen at one moment.
+Stored rows are replaced and never modified, so a list of the rows is a consistent snapshot. Only
+copying that list has to be atomic.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from swarmpy.store.view import View
 from swarmpy.store.wire import change_bytes
 
 PIECE_ROWS: Final = 200
-"""Rows that become bytes at once: a few milliseconds."""
+"""Rows serialized per piece, which takes a few milliseconds."""
 _ROWS: Final = StoreSnapshot.ROWS_FIELD_NUMBER
 
 
 def snapshot_of(view: View, index: int, recent_transaction_ids: Iterable[str]) -> Iterator[bytes]:
-    """Take the picture now, and return its bytes in pieces: a `StoreSnapshot` when joined."""
+    """Capture the current state. The returned pieces concatenate to a `StoreSnapshot`."""
     tables = [(schema, list(view.table(schema.name))) for schema in SCHEMAS]
     return _pieces(tables, index, list(recent_transaction_ids))
 

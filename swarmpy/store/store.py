@@ -1,8 +1,8 @@
-"""The cluster's state: read it, change it, watch it. The only door.
+"""The store's public interface: read, update and watch the cluster state.
 
-view = store.view                      a consistent picture until the next `await`
-async with store.update() as tx: ...   all of it is agreed on by the managers, or none
-async for commit in store.watch(): ... wakes after every commit
+view = store.view                      consistent until the next `await`
+async with store.update() as tx: ...   replicated and committed atomically
+async for commit in store.watch(): ... yields after every commit
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from contextlib import asynccontextmanager, contextmanager
 from swarmpy.errors import Conflict
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Propose
-from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot, Transaction
+from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.apply import perform, runs_of
 from swarmpy.store.guard import WriteGuard
 from swarmpy.store.snapshot import snapshot_of
@@ -24,11 +25,11 @@ from swarmpy.store.view import View
 from swarmpy.store.watch import LIMIT, Commit, Watch
 
 TRANSACTIONS_REMEMBERED = 4096
-"""Ids of applied transactions, so that one proposed twice is applied once."""
+"""Number of applied transaction ids that are kept to deduplicate repeated proposals."""
 
 
 class Store:
-    """Replicated tables. `apply`, `snapshot` and `restore` are for consensus alone."""
+    """Replicated tables. Only the consensus layer calls `apply`, `snapshot` and `restore`."""
 
     def __init__(self, clock: Clock, ids: IdSource, *, guarded: bool = False) -> None:
         self.view = View()
@@ -41,39 +42,39 @@ class Store:
         self._waiting: set[str] = set()
         self._guard = WriteGuard(self.view) if guarded else None
         self.observers: list[Callable[[Commit], None]] = []
-        """Called in `apply`, after each commit. For invariants in tests."""
+        """Called from `apply` after each commit. Tests use them to check invariants."""
 
     @property
     def index(self) -> int:
         return self.view.index
 
     def connect(self, propose: Propose) -> None:
-        """Say how transactions reach the log."""
+        """Set the function that proposes transactions to the Raft log."""
         self._propose = propose
 
     # --- writing
 
     @asynccontextmanager
     async def update(self) -> AsyncIterator[Editor]:
-        """Collect changes, then commit them as one transaction; nothing when there are none.
+        """Collect changes and commit them as one transaction. An empty one is skipped.
 
-        Decide inside the block without awaiting: what is decided on is what is written on.
+        Do not await inside the block, so that writes are based on the state that was read.
 
         Raises:
-            Conflict: a row changed meanwhile; look again and decide again.
-            Unavailable: NotLeader, or OutcomeUnknown (look again as well).
+            Conflict: a row changed concurrently. Read again and retry.
+            Unavailable: NotLeader, or OutcomeUnknown (read again before retrying).
         """
         editor = Editor(self.view)
         yield editor
         await self.commit(editor)
 
     async def commit(self, editor: Editor) -> None:
-        """Commit what an editor holds; raises as `update`."""
+        """Commit a transaction. Raises the same errors as `update`."""
         transaction_id = self._ids.new_id()
         entry = editor.entry(transaction_id, int(self._clock.now() * 1000))
         if not entry:
             return
-        assert self._propose is not None, "store.connect() comes first"
+        assert self._propose is not None, "call store.connect() first"
         self._waiting.add(transaction_id)
         try:
             await self._propose(entry)
@@ -82,21 +83,21 @@ class Store:
             stale = self._dropped.pop(transaction_id, None)
         if stale is not None:
             raise Conflict(
-                f"{stale.table}/{stale.id} changed while this was being decided",
-                remedy="look again and repeat the command",
+                f"{stale.table}/{stale.id} was modified concurrently",
+                remedy="check the current state and repeat the command",
                 fields={"table": stale.table, "id": stale.id},
             )
 
     @property
     def is_writing(self) -> bool:
-        """A transaction of this manager's is being agreed on."""
+        """Whether a transaction proposed by this manager is in flight."""
         return bool(self._waiting)
 
     # --- watching
 
     @contextmanager
     def watching(self, tables: Iterable[str] = (), limit: int = LIMIT) -> Iterator[Watch]:
-        """Give a watch on these tables (none: all) for the length of a block."""
+        """Watch the given tables (default: all) for the duration of a block."""
         watch = Watch(tables, self.index, limit)
         self._watches[watch] = None
         try:
@@ -105,13 +106,13 @@ class Store:
             del self._watches[watch]
 
     async def watch(self, tables: Iterable[str] = ()) -> AsyncGenerator[Commit, None]:
-        """Yield a resync at once, then every commit that touches these tables (none: all)."""
+        """Yield a resync, then every commit that changes the given tables (default: all)."""
         with self.watching(tables) as watch:
             async for commit in watch:
                 yield commit
 
     async def until(self, condition: Callable[[View], bool], tables: Iterable[str] = ()) -> None:
-        """Return once `condition` holds; it is asked again after each commit."""
+        """Wait until `condition` holds, evaluating it after each commit."""
         async for _ in self.watch(tables):
             if condition(self.view):
                 return
@@ -123,7 +124,7 @@ class Store:
         if self._guard:
             self._guard.check()
         self.view.index = index
-        transaction = Transaction.FromString(entry)
+        transaction = TransactionEntry.FromString(entry)
         if transaction.id in self._recent:
             return
         self._remember(transaction.id)
@@ -139,11 +140,11 @@ class Store:
         return self.as_bytes()
 
     def as_bytes(self) -> Iterator[bytes]:
-        """Return the whole state as it is now, in pieces; equal states give equal bytes."""
+        """Serialize the current state in pieces. Equal states produce equal bytes."""
         return snapshot_of(self.view, self.index, self._recent)
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        """Become what a snapshot says; watchers are told to look again."""
+        """Replace the state with a snapshot and send watchers a resync."""
         parsed = StoreSnapshot.FromString(b"".join(pieces))
         for schema in SCHEMAS:
             table = self.view.table(schema.name)

@@ -1,4 +1,4 @@
-"""One kind of object: found by id or by index, read by everybody, changed by `apply` alone."""
+"""The objects of one kind, with lookup by id and by index. Only `apply` modifies a table."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ M = TypeVar("M")
 
 
 class Table(Generic[M]):
-    """Rows by id, in order of creation. Rows are shared: read them, never write to them.
+    """Rows by id, in creation order. Rows are shared and must not be modified.
 
-    An index is kept from when it is first asked: a manager that follows asks hardly any.
+    An index is built on first use, because followers use almost none of them.
     """
 
     def __init__(self, schema: Schema) -> None:
@@ -24,12 +24,12 @@ class Table(Generic[M]):
         self._rows: dict[str, M] = {}
         self._indexes: dict[str, Index] = {}
         self._ages: dict[str, int] = {}
-        """What rows are sorted by that move within an index; empty until any were sorted."""
+        """Creation order, for sorting rows in mutable indexes. Filled on the first sort."""
         self._next_ages = count()
 
     @property
     def kind(self) -> str:
-        """What people call one row: "service"."""
+        """The singular name of a row for messages, such as "service"."""
         return self.schema.field.replace("_", " ")
 
     def __iter__(self) -> Iterator[M]:
@@ -53,7 +53,7 @@ class Table(Generic[M]):
         """Return the row.
 
         Raises:
-            NotFound: nothing has this id.
+            NotFound: no row has this id.
         """
         row = self._rows.get(row_id)
         if row is None:
@@ -61,7 +61,7 @@ class Table(Generic[M]):
         return row
 
     def by(self, index: str, value: str) -> list[M]:
-        """Return the rows found under `value`, in order of creation."""
+        """Return the rows with `value` in an index, in creation order."""
         ids = self._index(index).ids(value)
         if len(ids) > 1 and index not in self.schema.lasting:
             if not self._ages:
@@ -70,19 +70,19 @@ class Table(Generic[M]):
         return list(map(self._rows.__getitem__, ids)) if ids else []
 
     def among(self, index: str, values: Collection[str]) -> list[str]:
-        """Return those of the values that a row is found under."""
+        """Return the values that are present in an index."""
         return list(self._index(index).known(values))
 
     def groups(self, index: str) -> Iterator[list[M]]:
-        """Yield the rows that are found under one value, for each value that several have."""
+        """Yield each group of two or more rows that share an index value."""
         return (self.by(index, value) for value in self._index(index).shared())
 
     def resolve(self, reference: str) -> M:
-        """Return the row that a person means: by id, by name, or by a prefix of one id.
+        """Find a row by id, name or unique id prefix.
 
         Raises:
-            NotFound: nothing fits.
-            Ambiguous: a prefix fits several ids.
+            NotFound: no row matches.
+            Ambiguous: the prefix matches several ids.
         """
         found = self.find(reference)
         if found is not None:
@@ -95,17 +95,17 @@ class Table(Generic[M]):
             raise NotFound.named(self.kind, reference)
         if len(fits) > 1:
             raise Ambiguous(
-                f"{reference!r} is the beginning of {len(fits)} {self.kind} ids",
-                remedy="type more of it: " + ", ".join(sorted(fits)[:5]),
+                f"prefix {reference!r} matches {len(fits)} {self.kind} ids",
+                remedy="use a longer prefix: " + ", ".join(sorted(fits)[:5]),
             )
         return self._rows[fits[0]]
 
     def put(self, row_id: str, row: M) -> None:
-        """Do for one row what `put_all` does. For tests."""
+        """Insert or replace one row. For tests."""
         self.put_all({row_id: row})
 
     def put_all(self, rows: Mapping[str, M]) -> None:
-        """Insert or replace; a replaced row keeps its place. For `apply` only."""
+        """Insert or replace rows; a replaced row keeps its position. For `apply` only."""
         if self._indexes:
             old = {key: self._rows[key] for key in filter(self._rows.__contains__, rows)}
             new = {key: row for key, row in rows.items() if key not in old} if old else rows
@@ -118,7 +118,7 @@ class Table(Generic[M]):
         self._rows.update(rows)
 
     def drop(self, row_id: str) -> M | None:
-        """Remove if present and return what was there. For `apply` only."""
+        """Remove and return a row, or return None if it does not exist. For `apply` only."""
         old = self._rows.pop(row_id, None)
         if old is not None:
             for index in self._indexes.values():

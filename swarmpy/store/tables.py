@@ -1,4 +1,4 @@
-"""Which tables there are, what their rows are, and by what else than the id rows are found."""
+"""The store's schema: its tables, their row types and their secondary indexes."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ Row: TypeAlias = (
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
-"""Gives the values a row is found under."""
+"""Returns the index values of a row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class Schema:
     row: type[Row]
     indexes: Mapping[str, ValuesOf]
     lasting: frozenset[str] = frozenset()
-    """Indexes by what never changes in a row: when it is replaced they stay as they are."""
+    """Indexes on fields that never change, which need no update when a row is replaced."""
 
 
 _SPEC_NAME: ValuesOf = lambda row: (row.spec.name,)  # noqa: E731
@@ -131,7 +131,8 @@ SCHEMAS: tuple[Schema, ...] = (
             "service_id": lambda task: (task.service_id,),
             "node_id": lambda task: (task.node_id,),
             "to_allocate": lambda task: ("yes",) if task.status.state == TASK_STATE_NEW else (),
-            # Most tasks have none, and walking over nothing takes four times as long as to ask.
+            # Most tasks have no address, and iterating an empty field is four times slower than
+            # testing it.
             "network_id": lambda task: (
                 [one.network_id for one in task.addresses] if task.addresses else ()
             ),
@@ -196,7 +197,7 @@ BY_FIELD: Mapping[str, Schema] = {schema.field: schema for schema in SCHEMAS}
 
 
 def rows_in(changes: Changes) -> list[tuple[str, list[Any]]]:
-    """Return the rows that are put, with the names of their tables, in the order of `SCHEMAS`."""
+    """Return (table name, written rows) pairs in the order of `SCHEMAS`."""
     assert not len(UnknownFieldSet(changes)), "a newer version wrote to a table that this one lacks"
     found = {field.name: rows for field, rows in changes.ListFields()}
     return [(schema.name, found[schema.field][:]) for schema in SCHEMAS if schema.field in found]

@@ -1,4 +1,4 @@
-"""One transaction in the making: reads go to the view, writes to copies."""
+"""A write transaction: reads go to the view, and writes go to copies of the rows."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
-from swarmpy.pb.transaction_pb2 import RowVersion, Transaction
+from swarmpy.pb.transaction_pb2 import RowVersion
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.places import Places
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME, Row
@@ -20,43 +21,43 @@ from swarmpy.store.wire import change_bytes
 M = TypeVar("M", bound=Row)
 
 FULL_BYTES = 500_000
-"""A third of what the log takes as one entry: the last step, and what edits add, must fit too."""
+"""A third of the maximum Raft entry size, leaving room for the last step and for edits."""
 
 
 @dataclass(slots=True)
 class Draft:
-    """What all tables of one transaction share."""
+    """State shared by all tables of one transaction."""
 
     checks: dict[tuple[str, str], int] = field(default_factory=dict)
     size_bytes: int = 0
-    """Of its rows, as they were before any edit, and what was reserved."""
+    """Size of its rows before any edits, plus reserved bytes."""
     unmeasured: list[Row] = field(default_factory=list)
-    """New rows that are not counted yet: to measure one is to write it out, and few ask."""
+    """New rows not yet in `size_bytes`. Measuring serializes a row, and few callers need it."""
 
 
 class TableEditor(Generic[M]):
-    """Collects one transaction's changes to one table. What it reads includes them."""
+    """Collects a transaction's changes to one table. Reads see those changes."""
 
     def __init__(self, table: Table[M], draft: Draft) -> None:
         self._table = table
         self._draft = draft
         self._before: dict[str, Any] = {}
-        """The rows that are edited or removed, as they are stored."""
+        """The stored versions of the edited and removed rows."""
         self._changed: dict[str, Any] = {}
-        """What rows are to be; None for those that are removed."""
+        """The new version of each row, or None if it is removed."""
 
     @property
     def has_changes(self) -> bool:
         return bool(self._changed)
 
     def find(self, row_id: str) -> M | None:
-        """Return the row as this transaction leaves it, or None."""
+        """Return the row including this transaction's changes, or None."""
         if row_id in self._changed:
             return self._changed[row_id]  # type: ignore[no-any-return]
         return self._table.find(row_id)
 
     def create(self, row: M) -> M:
-        """Add a new row, with its id filled in, and return it: it is the transaction's now."""
+        """Add and return a new row, which must have an id. The transaction takes ownership."""
         row_id = row.id
         assert row_id, "a row needs an id before it is created"
         assert row.version == 0, f"{self._table.kind} {row_id} is not new"
@@ -67,10 +68,10 @@ class TableEditor(Generic[M]):
         return row
 
     def edit(self, row_id: str) -> AbstractContextManager[M]:
-        """Give a copy to change to a block; it is committed with the transaction.
+        """Return a context manager for a mutable copy that is committed with the transaction.
 
         Raises:
-            NotFound: nothing has this id, or no more in this transaction.
+            NotFound: the row does not exist or was deleted in this transaction.
         """
         if row_id not in self._changed:
             before = self._before[row_id] = self._table.get(row_id)
@@ -80,7 +81,7 @@ class TableEditor(Generic[M]):
         return nullcontext(self._present(row_id))
 
     def delete(self, row_id: str) -> None:
-        """Remove a row. Raises NotFound when it is not there."""
+        """Remove a row. Raises NotFound if it does not exist."""
         row = self._present(row_id)
         if row.version:
             self._changed[row_id] = None
@@ -89,13 +90,13 @@ class TableEditor(Generic[M]):
             del self._changed[row_id]
 
     def check(self, row_id: str) -> None:
-        """Drop the transaction if this row changes, appears or goes before it is applied."""
+        """Make the transaction fail if this row is created, changed or removed before it."""
         row = self._table.find(row_id)
         self._draft.checks[self._table.schema.name, row_id] = 0 if row is None else row.version
 
     def changes(self) -> Iterator[bytes]:
-        """Yield what was asked for as parts of a transaction; a row edited in vain is none."""
-        schema, number = self._table.schema, Transaction.CHANGES_FIELD_NUMBER
+        """Yield the serialized changes, skipping edits that changed nothing."""
+        schema, number = self._table.schema, TransactionEntry.CHANGES_FIELD_NUMBER
         for row_id, row in self._changed.items():
             if row is None:
                 seen = RowVersion(
@@ -111,7 +112,7 @@ class TableEditor(Generic[M]):
         return [(self._before.get(row_id), row) for row_id, row in rows if row is not None]
 
     def places(self) -> Places:
-        """Return where readers of the table find what this transaction changes."""
+        """Return the transaction's write set for this table."""
         rows = [*self._before.values(), *filter(None, self._changed.values())]
         return Places(self._table.schema, self._changed, rows)
 
@@ -124,7 +125,7 @@ class TableEditor(Generic[M]):
 
 
 class Editor:
-    """One transaction: read `view`, write through the tables."""
+    """A write transaction. Read through `view` and write through the table attributes."""
 
     clusters: TableEditor[pb.Cluster]
     nodes: TableEditor[pb.Node]
@@ -155,28 +156,28 @@ class Editor:
 
     @property
     def is_full(self) -> bool:
-        """Whoever can leave the rest for another transaction must do so now."""
+        """Whether the caller must leave the remaining changes to another transaction."""
         while self._draft.unmeasured:
             self.reserve(self._draft.unmeasured.pop().ByteSize())
         return self._draft.size_bytes >= FULL_BYTES
 
     def reserve(self, size_bytes: int) -> None:
-        """Count what an edit adds to a row, where that may be much."""
+        """Account for the bytes that an edit adds to a row, if they can be significant."""
         self._draft.size_bytes += size_bytes
 
     def table(self, name: str) -> TableEditor[Any]:
-        """Return the editor of the table called `name` in swarmpy/store/tables.py."""
+        """Return this transaction's changes to the table `name` (see `SCHEMAS`)."""
         made: dict[str, TableEditor[Any]] = vars(self)
         if name not in made:
             made[name] = TableEditor(self.view.table(name), self._draft)
         return made[name]
 
-    if not TYPE_CHECKING:  # which would let every name pass
+    if not TYPE_CHECKING:  # otherwise the type checker would accept any attribute name
         __getattr__ = table
 
     def entry(self, transaction_id: str, now_ms: int) -> bytes:
-        """Return what was collected so far, as a `Transaction`; b"" when it changes nothing."""
-        transaction = Transaction(
+        """Return the serialized `TransactionEntry`, or b"" if there are no changes."""
+        transaction = TransactionEntry(
             id=transaction_id,
             proposed_at_ms=now_ms,
             checks=[
@@ -188,7 +189,7 @@ class Editor:
         return changes and transaction.SerializeToString() + changes
 
     def places(self) -> list[Places]:
-        """Return where readers find what was collected so far."""
+        """Return the write set of each changed table."""
         return [editor.places() for editor in self._changed()]
 
     def _changed(self) -> list[TableEditor[Any]]:

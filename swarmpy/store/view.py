@@ -1,4 +1,4 @@
-"""A consistent, read-only picture of the cluster."""
+"""A consistent, read-only view of the cluster state."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ from swarmpy.store.tables import BY_NAME
 
 
 class View:
-    """All tables. Hold it across no `await`: the next commit changes it."""
+    """All tables. Do not hold a view across an `await`: the next commit changes it."""
 
     def __init__(self) -> None:
         self.index = 0
-        """Of the last entry of the log that it shows."""
+        """The index of the last applied Raft log entry."""
         self.clusters = Table[Cluster](BY_NAME["clusters"])
         self.nodes = Table[Node](BY_NAME["nodes"])
         self.services = Table[Service](BY_NAME["services"])
@@ -65,7 +65,7 @@ class View:
 
     @property
     def cluster(self) -> Cluster:
-        """The one cluster. Raises NotFound before it was made."""
+        """The single Cluster row. Raises NotFound if it has not been created yet."""
         for cluster in self.clusters:
             return cluster
         return self.clusters.get("cluster")
@@ -76,14 +76,14 @@ class View:
 
 
 class NotedView(View):
-    """The same picture; it knows where it was read."""
+    """A view of the same state that records its read set."""
 
     def __init__(self, view: View) -> None:
         self.index = view.index
         self._view = view
 
     def __getattr__(self, name: str) -> NotedTable[Any]:
-        """Tables are made as they are asked for: most writes read few."""
+        """Wrap tables on first use, because most transactions read only a few."""
         noted = vars(self)[name] = NotedTable(self._view.table(name))
         return noted
 

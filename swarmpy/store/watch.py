@@ -1,4 +1,4 @@
-"""Tells who watches what was committed. A watcher that lags is told to look at everything again."""
+"""Delivers commits to watchers. A watcher that falls behind gets a resync instead."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 LIMIT = 1000
-"""Commits that may wait for one watcher; past it they become one resync."""
+"""Maximum commits queued for one watcher. Beyond that, they collapse into one resync."""
 
 
 class RowChange(NamedTuple):
@@ -26,7 +26,7 @@ class RowChange(NamedTuple):
 
 @dataclass(frozen=True)
 class Commit:
-    """One applied transaction, or (resync) the news that some were missed."""
+    """One applied transaction or, with `resync`, a notice that the state must be read again."""
 
     index: int
     changes: tuple[RowChange, ...] = ()
@@ -34,27 +34,27 @@ class Commit:
 
     @cached_property
     def by_table(self) -> Mapping[str, Sequence[RowChange]]:
-        """The changes by the names of their tables: sorted once for all who watch."""
+        """The changes grouped by table name, computed once for all watchers."""
         return _sorted_by(attrgetter("table"), self.changes)
 
     @cached_property
     def tasks_of(self) -> Mapping[str, Sequence[RowChange]]:
-        """The changes of tasks, by the ids of their services."""
+        """The task changes grouped by service id."""
         tasks = self.by_table.get("tasks", ())
         return _sorted_by(lambda change: (change.new or change.old).service_id, tasks)
 
     @cached_property
     def others(self) -> Sequence[RowChange]:
-        """The changes of anything but tasks."""
+        """The changes to all tables except tasks."""
         return self.of(self.by_table.keys() - {"tasks"})
 
     def of(self, tables: Container[str]) -> tuple[RowChange, ...]:
-        """Return the changes of some tables."""
+        """Return the changes to the given tables."""
         return tuple(chain(*(changes for name, changes in self.by_table.items() if name in tables)))
 
 
 def changes_of(commits: Iterable[Commit], *tables: str) -> list[RowChange]:
-    """Return what commits have changed in some tables, in their order."""
+    """Return the commits' changes to the given tables, in commit order."""
     return list(chain.from_iterable(commit.of(tables) for commit in commits))
 
 
@@ -68,9 +68,9 @@ def _sorted_by(
 
 
 class Watch:
-    """Commits that touch the tables asked for; `async for` never ends by itself.
+    """An endless async iterator over the commits that change the watched tables.
 
-    The first item is always a resync: look at everything, then follow.
+    The first item is always a resync: read the full state, then follow the changes.
     """
 
     def __init__(self, tables: Iterable[str], index: int, limit: int = LIMIT) -> None:
@@ -88,23 +88,23 @@ class Watch:
         return self._waiting.popleft()
 
     def __len__(self) -> int:
-        """Return how many commits wait."""
+        """Return the number of queued commits."""
         return len(self._waiting)
 
     async def ready(self) -> None:
-        """Return once something waits."""
+        """Wait until at least one commit is queued."""
         while not self._waiting:
             self._wake.clear()
             await self._wake.wait()
 
     def take(self) -> list[Commit]:
-        """Return everything that waits now, oldest first, without waiting."""
+        """Remove and return all queued commits, oldest first, without waiting."""
         taken = list(self._waiting)
         self._waiting.clear()
         return taken
 
     def push(self, commit: Commit) -> None:
-        """Hand over a commit. For the store only."""
+        """Queue a commit. For the store only."""
         if self.tables and not commit.resync:
             if self.tables.isdisjoint(commit.by_table):
                 return

@@ -1,6 +1,6 @@
-"""Changes as they stand in a transaction or a snapshot, made of the bytes of their rows.
+"""Encodes the changes in a transaction or snapshot directly from serialized rows.
 
-To put a row into another message copies it, which takes three times as long as to write it out.
+Copying a row into another message takes three times as long as serializing it.
 Source: protobuf.dev/programming-guides/encoding, "Submessages" and "Last One Wins".
 """
 
@@ -14,7 +14,7 @@ from swarmpy.pb.transaction_pb2 import Changes
 
 
 def change_bytes(number: int, field: str, row: Message) -> bytes:
-    """Return what adds a row to the `Changes` that are field `number` of the message before."""
+    """Return bytes that add a row to the `Changes` in field `number` of the preceding message."""
     data = row.SerializeToString(deterministic=True)
     return _heads(number, field, len(data)) + data
 

@@ -3,7 +3,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from swarmpy.errors import Conflict, NotFound
-from swarmpy.pb.transaction_pb2 import Transaction
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.store import TRANSACTIONS_REMEMBERED, Store
 from swarmpy.store.transaction import Editor
 from swarmpy.testing.builders import node, service, task
@@ -204,7 +204,7 @@ async def test_a_transaction_that_is_proposed_twice_applies_once(
 async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
     store: Store, consensus: LoneConsensus
 ) -> None:
-    stale = Transaction(id="retried")
+    stale = TransactionEntry(id="retried")
     stale.changes.task.append(task("t1"))
     stale.checks.add(table="nodes", id="n1", version=3)
     await consensus.propose(stale.SerializeToString())
@@ -218,5 +218,5 @@ async def test_the_memory_of_transactions_is_bounded(
     store: Store, consensus: LoneConsensus
 ) -> None:
     for number in range(TRANSACTIONS_REMEMBERED + 10):
-        store.apply(number + 1, Transaction(id=str(number)).SerializeToString())
+        store.apply(number + 1, TransactionEntry(id=str(number)).SerializeToString())
     assert len(store._recent) == TRANSACTIONS_REMEMBERED

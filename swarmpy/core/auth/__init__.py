@@ -1,0 +1,1 @@
+"""Authorization and security policy: RBAC, Pod Security, credentials, audit, CA rotation."""

@@ -56,12 +56,12 @@ NAME_FIELDS: Final = frozenset({
 
 
 def is_always_audited(call: str) -> bool:
-    """Return whether a call is recorded whatever it asks for and however it ends."""
+    """Return whether a call is recorded regardless of its arguments and outcome."""
     return call in SECRET_READS or not call.startswith(READ_PREFIXES)
 
 
 def reads_secrets(request: WatchRequest) -> bool:
-    """Return whether a watch is for secrets. One that lists its `reads` is judged by them."""
+    """Return whether a watch covers secrets. If it lists `reads`, only those are considered."""
     if request.reads:
         return any(question.resource == "secrets" for question in request.reads)
     return not request.tables or "secrets" in request.tables
@@ -162,7 +162,7 @@ def printable(text: str) -> str:
 
 
 def limit_of(query: AuditQuery) -> int:
-    """Return how many entries a query asks for. Raises InvalidInput."""
+    """Return the query's limit or the default. Raises InvalidInput if it is too large."""
     if query.limit > LIMIT_MAX:
         raise InvalidInput(
             f"limit: is {query.limit}, expected at most {LIMIT_MAX}",

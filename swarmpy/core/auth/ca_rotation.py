@@ -1,4 +1,4 @@
-"""The phases of a CA rotation: what each asks of the nodes, and when the next may begin.
+"""The phases of a CA rotation: what each requires of nodes, and when the next may begin.
 
     phase    node certificates   trusted roots
     TRUST    old CA              old and new

@@ -186,7 +186,7 @@ def runs_host_processes(node: Node) -> bool:
 
 
 def enforces_pod_security(node: Node) -> bool:
-    """Return whether a node's version has these checks: versions without report no protocols."""
+    """Return whether a node's version has these checks. Older versions report no protocols."""
     return bool(node.description.protocols)
 
 

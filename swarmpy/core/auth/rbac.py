@@ -1,4 +1,4 @@
-"""What somebody may do: all that the rules of the roles bound to him allow, and nothing else.
+"""Role-based access control (RBAC): a user may do only what the roles bound to them allow.
 
 Source: https://kubernetes.io/docs/reference/access-authn-authz/rbac/
 """
@@ -16,9 +16,9 @@ ANY = "*"
 EVERYTHING = AccessQuestion(verb=ANY, resource=ANY)
 READ = ("get", "list", "watch")
 USE = "use"
-"""The verb for shared things that are referred to, and have no Kubernetes object."""
+"""The verb for referring to shared resources that have no Kubernetes object."""
 USER = "system:serviceaccount:"
-"""Begins the name by which Kubernetes calls an account: system:serviceaccount:NAMESPACE:NAME."""
+"""Prefix of a service account's user name: system:serviceaccount:NAMESPACE:NAME."""
 GROUP = "system:serviceaccounts"
 SUPERUSERS = "system:masters"
 
@@ -42,21 +42,21 @@ BUILT_IN: Mapping[str, Sequence[AccessRule]] = {
     "edit": _EDIT,
     "admin": _EDIT,
 }
-"""Cluster roles that are there without anybody making them."""
+"""The built-in cluster roles."""
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The rules of one role, where they hold."""
+    """The rules of one role and the namespace in which they apply."""
 
     namespace: str
-    """Empty: in all of them, and for what is in none."""
+    """Empty for all namespaces and for cluster-scoped resources."""
     rules: Sequence[AccessRule]
 
 
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """What one user may do."""
+    """Authorizes the requests of one user."""
 
     user: str
     """The Kubernetes user name: "system:serviceaccount:shop:viewer"."""
@@ -66,7 +66,7 @@ class Rights:
         return allows(self.grants, question)
 
     def require(self, questions: Iterable[AccessQuestion]) -> None:
-        """Raise PermissionDenied, which names the rule that is missing, unless all is allowed."""
+        """Raise PermissionDenied, naming the missing rule, unless every request is allowed."""
         for question in questions:
             if not self.allow(question):
                 raise PermissionDenied(
@@ -81,10 +81,11 @@ def grants_to(
     roles: Mapping[str, Sequence[AccessRule]],
     explicit_groups: Sequence[str] = (),
 ) -> list[Grant]:
-    """Return what is granted to the account that Kubernetes calls `user`. Bindings come with their
-    namespace, or "" for those of no stack; a binding to a role that is not there grants nothing.
+    """Return the grants of the Kubernetes user `user`.
 
-    As in Kubernetes' impersonation, `explicit_groups` replace the groups of a service account.
+    Each binding is paired with its namespace, or "" if it is cluster-scoped. A binding to a role
+    that does not exist grants nothing. As in Kubernetes' impersonation, `explicit_groups` replace
+    the groups of a service account.
     """
     groups = {*explicit_groups, "system:authenticated"}
     if SUPERUSERS in groups:
@@ -118,7 +119,7 @@ def needed_to_impersonate(user: str, groups: Iterable[str]) -> Iterator[AccessQu
 
 
 def allows(grants: Iterable[Grant], question: AccessQuestion) -> bool:
-    """Say whether any of the grants allows what is asked."""
+    """Return whether any of the grants allows the request."""
     return any(
         grant.namespace in {"", question.namespace} and _fits(rule, question)
         for grant in grants
@@ -138,7 +139,7 @@ def _fits(rule: AccessRule, question: AccessQuestion) -> bool:
 
 
 def groups_of(resource: str) -> tuple[str, ...]:
-    """Return the API groups of a resource; what is not known is in that of pods."""
+    """Return the API groups of a resource. Unknown resources are in the core group."""
     if resource == ANY:
         return (ANY,)
     known = RESOURCES.get(resource.partition("/")[0])
@@ -146,9 +147,9 @@ def groups_of(resource: str) -> tuple[str, ...]:
 
 
 def told(question: AccessQuestion) -> str:
-    """Return what is asked, for people: 'list pods in namespace "shop"'."""
+    """Describe a request for an error message: 'list pods in namespace "shop"'."""
     if question == EVERYTHING:
-        return "do this: it is for those who may do everything"
+        return "do this: it requires cluster-admin permissions"
     what = f"{question.verb} {question.resource}"
     if question.name:
         what += f" {question.name!r}"
@@ -157,7 +158,7 @@ def told(question: AccessQuestion) -> str:
 
 
 def rule_for(question: AccessQuestion) -> str:
-    """Return the rule that would allow it, as a manifest writes it."""
+    """Return the rule that would allow the request, in manifest syntax."""
     asked = {
         "apiGroups": groups_of(question.resource)[0],
         "resources": question.resource,

@@ -1,4 +1,4 @@
-"""The resources that access rules speak of, in Kubernetes' words, and what they are made from."""
+"""The Kubernetes resources that RBAC rules refer to, and the store tables behind each."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ NETWORKING, ACCESS = "networking.k8s.io", "rbac.authorization.k8s.io"
 @dataclass(frozen=True, slots=True)
 class Resource:
     groups: tuple[str, ...]
-    """API groups that it is, or was, in; the present one first."""
+    """Current and former API groups, the current one first."""
     tables: tuple[str, ...]
-    """Whose rows its objects are made from."""
+    """The store tables from which its objects are built."""
     is_workload: bool = False
-    """It says what runs in containers."""
+    """Whether it defines containers to run."""
 
 
 _TASKS = ("stacks", "services", "tasks")
@@ -53,5 +53,5 @@ RESOURCES: Mapping[str, Resource] = {
 
 
 def resource_of(service: Service) -> str:
-    """Return "deployments" and the like for what a service is."""
+    """Return the Kubernetes resource of a service, such as "deployments"."""
     return f"{kind_of(service).lower()}s"

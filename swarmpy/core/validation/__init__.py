@@ -1,0 +1,1 @@
+"""Validation of specs and requests before they are stored."""

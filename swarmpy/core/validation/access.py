@@ -1,7 +1,4 @@
-"""Checks what a spec says about accounts, roles, and to whom they are bound.
-
-Checks what people say of a registry.
-"""
+"""Validates registry logins, accounts, roles and role bindings."""
 
 from __future__ import annotations
 
@@ -20,18 +17,18 @@ _HOST = re.compile(
 
 
 def validate_login(request: LoginRegistryRequest) -> None:
-    """Raise InvalidInput, one line per fault, unless nodes could try this."""
+    """Raise InvalidInput if the registry or the credentials are malformed."""
     faults = Faults()
     if not _HOST.fullmatch(registry_name(request.registry)):
         faults.add("registry", f"is {request.registry!r}", "HOST or HOST:PORT", "correct it")
     if not request.username or len(request.username) > TEXT_MAX_BYTES:
-        faults.add("username", "is empty or too long", "a user's name", "write it")
+        faults.add("username", "is empty or too long", "a user name", "set it")
     if not request.password or len(request.password) > TEXT_MAX_BYTES:
-        faults.add("password", "is empty or too long", "a password or token", "write it")
+        faults.add("password", "is empty or too long", "a password or token", "set it")
     try:
         request.password.decode()
     except UnicodeDecodeError:
-        faults.add("password", "is no text", "UTF-8", "correct it")
+        faults.add("password", "is not valid text", "UTF-8", "correct it")
     faults.raise_any()
 
 
@@ -40,22 +37,22 @@ NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.:-]{0,127}")
 
 
 def check_account(spec: AccountSpec, faults: Faults) -> None:
-    """Note everything that is wrong with an account's spec."""
+    """Validate an account spec."""
     faults.check_name("name", spec.name)
 
 
 def check_role(spec: RoleSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a role's spec."""
+    """Validate a role spec."""
     _check_name(spec.name, faults)
     for i, rule in enumerate(spec.rules):
         for field in ("verbs", "groups", "resources"):
             if not getattr(rule, field):
                 at = faults.under(f"rules[{i}]")
-                at.add(field, "is empty, so it allows nothing", "at least one, or '*'", "add it")
+                at.add(field, "is empty and allows nothing", "at least one entry or '*'", "add one")
 
 
 def check_role_binding(spec: RoleBindingSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a role binding's spec."""
+    """Validate a role binding spec."""
     _check_name(spec.name, faults)
     if not spec.role:
         faults.add("role", "is missing", "the name of a role", "add it")
@@ -64,4 +61,4 @@ def check_role_binding(spec: RoleBindingSpec, faults: Faults) -> None:
 def _check_name(name: str, faults: Faults) -> None:
     if not NAME.fullmatch(name):
         expected = "a letter or digit, then up to 127 letters, digits, '_', '.', ':' or '-'"
-        faults.add("name", f"{name!r} is not a name", expected, "choose another name")
+        faults.add("name", f"{name!r} is not a valid name", expected, "choose another name")

@@ -1,9 +1,4 @@
-"""Checks what a spec says about one container.
-
-Checks what a container wants to share with its node, and what is to bound it there.
-
-Checks what a spec says about devices and logs.
-"""
+"""Validates a container spec: process, mounts, health check, devices and host options."""
 
 from __future__ import annotations
 
@@ -31,16 +26,21 @@ REQUESTED_MAX = 1000
 
 
 def check_devices(container: ContainerSpec, faults: Faults) -> None:
-    """Note what is wrong with a container's devices and its log driver."""
+    """Validate a container's devices and log driver."""
     for i, text in enumerate(container.devices):
         faults.check_read(f"devices[{i}]", functools.partial(parse_device, text))
     for i, request in enumerate(container.device_requests):
         at = faults.under(f"device_requests[{i}]")
         at.check_number("count", request.count, -1, REQUESTED_MAX)
         if bool(request.count) == bool(request.device_ids):
-            at.add("count", "or device_ids is missing, or both are there", "one of them", "fix it")
+            at.reject("count", "or device_ids must be set, but not both", "set exactly one")
         if not request.capabilities:
-            at.add("capabilities", "is empty", "what it must be able to", "write [gpu]")
+            at.add(
+                "capabilities",
+                "is empty",
+                "at least one capability",
+                "set it, for example to [gpu]",
+            )
     if container.log_driver:
         faults.check_name("log_driver", container.log_driver)
 
@@ -58,7 +58,7 @@ _RULE = re.compile(r"[acb] (\d+|\*):(\d+|\*) [rwm]{1,3}")
 
 
 def check_host(container: ContainerSpec, faults: Faults) -> None:
-    """Note what is wrong with a container's host options, and with its DNS servers."""
+    """Validate a container's host options and DNS servers."""
     if container.HasField("host"):
         _check_options(container.host, faults.under("host"))
     for server in container.dns.servers:
@@ -79,7 +79,7 @@ def _check_options(host: HostOptions, faults: Faults) -> None:
     for limit in host.ulimits:
         _check_ulimit(limit, faults)
     if host.cpus and not _CPUS.fullmatch(host.cpus):
-        faults.add("cpus", f"is {host.cpus!r}", "numbers of CPUs like 0-3,8", "correct it")
+        faults.add("cpus", f"is {host.cpus!r}", "a CPU list like 0-3,8", "correct it")
     for rule in host.device_rules:
         if not _RULE.fullmatch(rule):
             faults.add("device_rules", f"has {rule!r}", "a rule like 'c 13:* rmw'", "correct it")
@@ -97,7 +97,7 @@ def _check_ulimit(limit: Ulimit, faults: Faults) -> None:
     fits = limit.soft >= -1 if limit.hard == -1 else 0 <= limit.soft <= limit.hard
     if not fits:
         what = f"has {limit.name} with soft {limit.soft} and hard {limit.hard}"
-        faults.add("ulimits", what, "soft up to hard, or -1 for no bound", "correct it")
+        faults.add("ulimits", what, "soft <= hard (-1 is unlimited)", "correct it")
 
 
 def _check_block_io(block_io: BlockIo, faults: Faults) -> None:
@@ -123,9 +123,9 @@ _CAPABILITY = re.compile(r"[A-Z][A-Z_]+")
 
 
 def check_container(container: ContainerSpec, faults: Faults) -> None:
-    """Note what is wrong with one container's spec."""
+    """Validate a container spec."""
     if not container.image:
-        faults.add("image", "is empty", "an image", "write one, like nginx:1.27")
+        faults.add("image", "is empty", "an image", "set one, such as nginx:1.27")
     elif not _IMAGE.fullmatch(container.image):
         faults.add("image", f"is {container.image!r}", "NAME:TAG or NAME@sha256:...", "correct it")
     if container.pull_policy not in PullPolicy.values():
@@ -155,9 +155,9 @@ def _check_process(container: ContainerSpec, faults: Faults) -> None:
     if is_template(hostname):
         faults.check_read("hostname", lambda: check_template(hostname))
     elif hostname and not _HOSTNAME.fullmatch(hostname):
-        faults.add("hostname", f"is {hostname!r}", "a host's name", "correct it")
+        faults.add("hostname", f"is {hostname!r}", "a valid hostname", "correct it")
     if directory and not directory.startswith("/"):
-        faults.add("working_dir", f"is {directory!r}", "an absolute path", "begin with /")
+        faults.add("working_dir", f"is {directory!r}", "an absolute path", "start it with /")
     for name in container.environment:
         if not name or "=" in name or "\0" in name:
             faults.add("environment", f"has the name {name!r}", "one without '='", "rename it")
@@ -166,7 +166,7 @@ def _check_process(container: ContainerSpec, faults: Faults) -> None:
             _check_template(f"environment[{name}]", value, faults)
     if container.stop_signal and not _SIGNAL.fullmatch(container.stop_signal):
         faults.add(
-            "stop_signal", f"is {container.stop_signal!r}", "a signal", "write one, like SIGTERM"
+            "stop_signal", f"is {container.stop_signal!r}", "a signal", "use a name such as SIGTERM"
         )
     faults.check_duration("stop_grace_s", container.stop_grace_s)
 
@@ -183,12 +183,17 @@ def _check_mounts(mounts: Iterable[Mount], faults: Faults) -> None:
         _check_source(mount, at)
         in_memory = mount.type == MOUNT_TYPE_TMPFS or (_is_ephemeral(mount) and mount.in_memory)
         if mount.tmpfs_bytes < 0 or (mount.tmpfs_bytes and not in_memory):
-            at.add("tmpfs_bytes", f"is {mount.tmpfs_bytes}", "a size, for memory only", "remove it")
+            at.add(
+                "tmpfs_bytes",
+                f"is {mount.tmpfs_bytes}",
+                "a positive size on an in-memory mount",
+                "remove it",
+            )
         if mount.in_memory and not _is_ephemeral(mount):
-            at.add("in_memory", "is set", "an ephemeral mount, or tmpfs", "change the type")
+            at.reject("in_memory", "is only allowed on ephemeral mounts", "change the type")
         if mount.create and (mount.type != MOUNT_TYPE_BIND or ":" in mount.source + mount.target):
-            expected = "a bind, of paths without a colon"
-            at.add("create", "is set", expected, "make the directory on each node")
+            problem = "is only allowed on bind mounts whose paths contain no colon"
+            at.reject("create", problem, "create the directory on each node instead")
         if mount.propagation not in PROPAGATIONS:
             at.add("propagation", f"is {mount.propagation!r}", PROPAGATION_WORDS, "correct it")
     faults.check_unique("mounts", targets)
@@ -196,11 +201,11 @@ def _check_mounts(mounts: Iterable[Mount], faults: Faults) -> None:
 
 def _check_source(mount: Mount, at: Faults) -> None:
     if mount.type == MOUNT_TYPE_BIND and not mount.source.startswith("/"):
-        at.add("source", f"is {mount.source!r}", "the host's absolute path", "begin with /")
+        at.add("source", f"is {mount.source!r}", "an absolute host path", "start it with /")
     elif mount.type == MOUNT_TYPE_TMPFS and mount.source:
-        at.add("source", f"is {mount.source!r}", "none for tmpfs", "remove it")
+        at.reject("source", f"is {mount.source!r}, but a tmpfs mount has no source", "remove it")
     elif mount.type == MOUNT_TYPE_VOLUME and (not mount.source or is_template(mount.source)):
-        return  # anonymous, or checked where it is filled in
+        return  # anonymous, or validated when the template is expanded
     elif mount.type == MOUNT_TYPE_VOLUME or _is_ephemeral(mount):
         at.check_name("source", mount.source)
 
@@ -219,14 +224,14 @@ def _check_health(check: HealthCheck, faults: Faults) -> None:
         (kind == "NONE" and not rest)
         or (kind == "CMD" and rest and rest[0])
         or (kind == "CMD-SHELL" and len(rest) == 1 and rest[0])
-        or (not check.test and check.ListFields())  # the image's own test, at other times
+        or (not check.test and check.ListFields())  # the image's test with custom timings
     )
     if not fits:
         faults.add(
             "test",
             f"is {list(check.test)}",
             "[CMD, PROGRAM, ARG...], [CMD-SHELL, LINE] or [NONE]",
-            "write one of these",
+            "use one of these forms",
         )
     for field in ("interval_s", "timeout_s", "start_period_s", "start_interval_s"):
         faults.check_duration(field, getattr(check, field))
@@ -241,4 +246,6 @@ def _check_host(entry: str, faults: Faults) -> None:
     else:
         fits = True
     if not fits or not _HOSTNAME.fullmatch(name):
-        faults.add("extra_hosts", f"has {entry!r}", "NAME:ADDRESS", "write it like db:10.0.0.5")
+        faults.add(
+            "extra_hosts", f"has {entry!r}", "NAME:ADDRESS", "use a value such as db:10.0.0.5"
+        )

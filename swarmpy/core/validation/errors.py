@@ -1,4 +1,4 @@
-"""Gathers everything that is wrong with a spec, so that people correct it in one go."""
+"""Collects all validation errors of a spec, so that the user can correct them in one pass."""
 
 from __future__ import annotations
 
@@ -11,35 +11,44 @@ from swarmpy.errors import InvalidInput
 
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
 FAULTS_SHOWN = 20
-"""Lines of one message; more are counted."""
+"""Maximum number of errors listed in one message; the rest are only counted."""
 
 REPLICAS_MAX = 10_000
 DURATION_MAX_S = 7 * 86400.0
 
 
 class Faults:
-    """One line per fault: `path: what is there, expected what, what to do`."""
+    """Validation errors, one line each: `PATH: PROBLEM, expected VALUE; REMEDY`.
+
+    PROBLEM is a predicate whose subject is the field ("is empty"), because manifest loaders print
+    it directly after the field name. The `check_*` functions of this package add to an ErrorList
+    and do not raise.
+    """
 
     def __init__(self, path: str = "", lines: list[tuple[str, str]] | None = None) -> None:
         self._path = path
         self._lines: list[tuple[str, str]] = [] if lines is None else lines
 
     def under(self, path: str) -> Faults:
-        """Return the same collection, for the fields below `path`."""
+        """Return a view of the same list whose paths are relative to `path`."""
         return Faults(self._join(path), self._lines)
 
-    def add(self, path: str, what: str, expected: str, do: str) -> None:
-        """Note one fault of the field at `path`."""
-        where = self._join(path)
-        self._lines.append((where, f"{where}: {what}, expected {expected}; {do}"))
+    def add(self, path: str, problem: str, expected: str, remedy: str) -> None:
+        """Record that the field at `path` does not have the expected value."""
+        self.reject(path, f"{problem}, expected {expected}", remedy)
+
+    def reject(self, path: str, problem: str, remedy: str) -> None:
+        """Record an error without an expected value, such as a conflict between two fields."""
+        full_path = self._join(path)
+        self._lines.append((full_path, f"{full_path}: {problem}; {remedy}"))
 
     @property
     def lines(self) -> list[str]:
-        """Every fault, in the order in which it was found."""
+        """All error lines, in the order in which they were recorded."""
         return [line for _, line in self._lines]
 
     def raise_any(self) -> None:
-        """Raise InvalidInput with every fault; return when there is none."""
+        """Raise InvalidInput with all recorded errors, if there are any."""
         if self._lines:
             self._raise()
 
@@ -49,19 +58,19 @@ class Faults:
         if not NAME.fullmatch(name):
             self.add(
                 path,
-                f"{name!r} is not a name",
+                f"{name!r} is not a valid name",
                 "a letter or digit, then up to 62 letters, digits, '_', '.' or '-'",
                 "choose another name",
             )
 
     def check_target(self, path: str, target: str) -> None:
-        """Note a path that nothing can be mounted at in a container."""
+        """Check that `target` is a valid mount point in a container."""
         steps = [step for step in target.split("/") if step not in {"", "."}]
         if not target.startswith("/") or not steps or ".." in steps:
-            self.add(path, f"is {target!r}", "an absolute path without '..'", "begin with /")
+            self.add(path, f"is {target!r}", "an absolute path without '..'", "start it with /")
 
     def check_number(self, path: str, value: float, low: float, high: float) -> None:
-        """Note a number outside of low..high; not-a-number is outside."""
+        """Check that a number is within low..high. NaN is out of range."""
         if not low <= value <= high:
             self.add(path, f"is {value:g}", f"{low:g} to {high:g}", "change it")
 
@@ -70,7 +79,7 @@ class Faults:
             self.add(path, f"is {seconds:g} s", "0 to 604800 s (7 days)", "change it")
 
     def check_read(self, path: str, read: Callable[[], object]) -> None:
-        """Note what `read` refuses; its InvalidInput says "WHAT, expected WHAT"."""
+        """Call a parser and record its InvalidInput, which must read "PROBLEM, expected VALUE"."""
         try:
             read()
         except InvalidInput as wrong:
@@ -78,25 +87,25 @@ class Faults:
             self.add(path, what, expected, wrong.remedy)
 
     def check_address(self, path: str, text: str) -> None:
-        """Note what is no IP address that a port can answer at, in its usual form."""
+        """Check that `text` is a unicast IP address in canonical form."""
         try:
             address = ipaddress.ip_address(text)
         except ValueError:
             self.add(path, f"is {text!r}", "an IP address", "correct it")
             return
         if address.is_unspecified or address.is_multicast:
-            self.add(path, f"is {text}", "one address", "leave it out to mean all")
+            self.add(path, f"is {text}", "a unicast address", "omit it to use all addresses")
         elif str(address) != text:
-            self.add(path, f"is {text}", str(address), "write it so")
+            self.add(path, f"is {text}", str(address), "use this canonical form")
 
     def check_unique(self, path: str, values: Iterable[str]) -> None:
-        """Note each value that is there more than once."""
+        """Record one error for each value that occurs more than once."""
         seen: set[str] = set()
         told: set[str] = set()
         for value in values:
             if value in seen and value not in told:
                 told.add(value)
-                self.add(path, f"{value!r} is there twice", "each once", "remove one of them")
+                self.reject(path, f"has a duplicate {value!r}", "remove one of them")
             seen.add(value)
 
     def _join(self, path: str) -> str:

@@ -1,7 +1,4 @@
-"""Checks configs and secrets, and what a spec says about how a container is shown them.
-
-Checks what a spec says about a volume.
-"""
+"""Validates volumes, configs, secrets, and a container's references to configs and secrets."""
 
 from __future__ import annotations
 
@@ -26,14 +23,14 @@ OPTIONS_MAX_BYTES = 16 * 1024
 
 
 def validate_volume(spec: VolumeSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless the volume can be made."""
+    """Raise InvalidInput if a volume spec is invalid."""
     faults = Faults()
     check_volume(spec, faults)
     faults.raise_any()
 
 
 def check_volume(spec: VolumeSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a volume's spec."""
+    """Validate a volume spec."""
     faults.check_name("name", spec.name)
     if spec.scope not in VolumeScope.values():
         faults.add("scope", f"is {spec.scope}", "node, pinned or slot", "correct it")
@@ -42,7 +39,7 @@ def check_volume(spec: VolumeSpec, faults: Faults) -> None:
     for field in ("options", "labels"):
         pairs = getattr(spec, field)
         if "" in pairs:
-            faults.add(field, "has an empty name", "names", "remove it")
+            faults.reject(field, "has an empty key", "remove it")
         size = sum(len(key) + len(value) for key, value in pairs.items())
         if size > OPTIONS_MAX_BYTES:
             faults.add(field, f"has {size} bytes", f"at most {OPTIONS_MAX_BYTES}", "shorten it")
@@ -51,18 +48,20 @@ def check_volume(spec: VolumeSpec, faults: Faults) -> None:
         if what not in VolumeRetention.values():
             faults.add(field, f"is {what}", "retain or delete", "correct it")
         elif what and spec.scope != VOLUME_SCOPE_SLOT:
-            expected = "none: only volumes of scope slot go with their task"
-            faults.add(field, "is delete", expected, "remove it, or change the scope")
+            problem = "is delete, which is only allowed for volumes with scope slot"
+            faults.reject(field, problem, "remove it or change the scope")
 
 
 DATA_MAX_BYTES = 500 * 1024
-"""Of all keys together: it is kept by every manager, and goes into one entry of the log."""
+"""Limit for all keys together. Every manager stores the data, and it must fit into one Raft log
+entry.
+"""
 KEYS_MAX = 1000
 _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")
 
 
 def check_data(spec: ConfigSpec | SecretSpec, faults: Faults) -> None:
-    """Note what is wrong with a config or secret."""
+    """Validate a config or secret spec."""
     faults.check_name("name", spec.name)
     size = len(spec.data)
     if spec.entries:
@@ -78,17 +77,17 @@ def check_data(spec: ConfigSpec | SecretSpec, faults: Faults) -> None:
 
 def _check_keys(spec: ConfigSpec | SecretSpec, faults: Faults) -> None:
     if spec.data:
-        faults.add("data", "is given, and keys are too", "one of them", "remove the other")
+        faults.reject("data", "cannot be combined with entries", "remove one of them")
     for key in sorted(spec.entries):
         if not _KEY.fullmatch(key) or key == ".":
-            expected = "letters, digits, '-', '_' and '.', not '..' first"
+            expected = "letters, digits, '-', '_' and '.', without a leading '..'"
             faults.add("entries", f"has the key {key!r}", expected, "rename it")
     if len(spec.entries) > KEYS_MAX:
         faults.add("entries", f"has {len(spec.entries)} keys", f"at most {KEYS_MAX}", "split it")
 
 
 def check_files(field: str, files: Iterable[FileReference], faults: Faults) -> None:
-    """Note what is wrong with the references under `field`: "configs" or "secrets"."""
+    """Validate the file references in `field`, which is "configs" or "secrets"."""
     targets: list[str] = []
     for i, file in enumerate(files):
         at = faults.under(f"{field}[{i}]")
@@ -105,54 +104,55 @@ def check_files(field: str, files: Iterable[FileReference], faults: Faults) -> N
 
 
 def check_reference(field: str, file: FileReference, faults: Faults) -> None:
-    """Note what is wrong with how a reference says what it means."""
+    """Validate the name and key of a config or secret reference."""
     if not NAME.match(file.name):
-        faults.add("name", f"is {file.name!r}", f"the name of one of the {field}", "write it")
+        faults.add("name", f"is {file.name!r}", f"the name of one of the {field}", "set it")
     if file.key and not _KEY.fullmatch(file.key):
         faults.add("key", f"is {file.key!r}", "one of its keys", "correct it")
 
 
 def check_environment_from(container: ContainerSpec, faults: Faults) -> None:
-    """Note what is wrong with the environment that comes out of configs and secrets."""
+    """Validate environment variables that are taken from configs and secrets."""
     for i, source in enumerate(container.environment_from):
         at = faults.under(f"environment_from[{i}]")
         kind = source.WhichOneof("source")
         if kind is None:
-            at.add("source", "is missing", "a config or a secret", "name one")
+            at.add("source", "is missing", "a config or a secret", "set one")
             continue
         reference = source.config if kind == "config" else source.secret
         check_reference(f"{kind}s", reference, at.under(kind))
         if reference.on_change != FILE_CHANGE_ROLL:
-            what = "is live, and a running process keeps its environment"
-            at.add(f"{kind}.on_change", what, "roll", "show it as a file, or let tasks roll")
+            problem = "is live, but the environment of a running process cannot change"
+            at.reject(f"{kind}.on_change", problem, "use roll or mount it as a file")
         for field in ("variable", "prefix"):
             name = getattr(source, field)
             if "=" in name or "\0" in name:
                 at.add(field, f"is {name!r}", "a name without '='", "rename it")
         if source.variable and source.prefix:
-            at.add("prefix", "is given for one variable", "none", "remove it")
+            at.reject("prefix", "cannot be combined with variable", "remove it")
         if reference.key and not source.variable:
-            at.add("variable", "is empty, and a key is named", "a variable's name", "write it")
+            at.reject("variable", "is required when a key is selected", "set a variable name")
 
 
 def _check_live(file: FileReference, faults: Faults) -> None:
     if file.version:
-        faults.add("version", "is pinned, and it follows the newest", "0", "choose one of both")
+        faults.reject("version", "cannot be pinned when on_change is live", "remove one of them")
     if posixpath.dirname(file.target) == "/" and file.key:
-        faults.add(
+        faults.reject(
             "target",
-            f"is {file.target!r}, and what changes in place is mounted with its directory",
-            "a file in a directory of its own",
+            f"is {file.target!r}, but a live file needs a directory of its own",
             f"use {posixpath.join('/config', file.target.lstrip('/'))}",
         )
     if posixpath.basename(file.target).startswith(".."):
-        faults.add("target", f"is {file.target!r}", "a name that begins otherwise", "rename it")
+        faults.add(
+            "target", f"is {file.target!r}", "a file name without a leading '..'", "rename it"
+        )
 
 
 def _check_template(path: str, data: bytes, faults: Faults) -> None:
     try:
         text = data.decode()
     except UnicodeDecodeError:
-        faults.add(path, "is no text", "a template", "leave template out")
+        faults.reject(path, "is not UTF-8 text, so it cannot be a template", "unset template")
     else:
         faults.check_read(path, lambda: check_template(text, FUNCTIONS))

@@ -1,9 +1,4 @@
-"""Checks what a spec says about a load balancer.
-
-Says whether a network can be made as its spec asks.
-
-Checks what a spec says about who may talk to whom.
-"""
+"""Validates network policies, networks and load balancers."""
 
 from __future__ import annotations
 
@@ -34,7 +29,7 @@ from swarmpy.pb.types_pb2 import Protocol
 
 
 def check_policy(spec: NetworkPolicySpec, faults: Faults) -> None:
-    """Note everything that is wrong with a network policy's spec."""
+    """Validate a network policy spec."""
     faults.check_name("name", spec.name)
     for field, rules in (("ingress", spec.ingress), ("egress", spec.egress)):
         for i, rule in enumerate(rules):
@@ -48,7 +43,7 @@ def check_policy(spec: NetworkPolicySpec, faults: Faults) -> None:
 def _check_peer(peer: PolicyPeer, faults: Faults) -> None:
     exceptions = getattr(peer, "except")
     if peer.subnet and (peer.HasField("tasks") or peer.HasField("stacks")):
-        faults.add("subnet", "is given", "none beside a selector", "make two peers of it")
+        faults.reject("subnet", "cannot be combined with a selector", "use two separate peers")
     for field, text in (("subnet", peer.subnet), *(("except", one) for one in exceptions)):
         try:
             ipaddress.IPv4Network(text or "0.0.0.0/0", strict=False)
@@ -65,7 +60,7 @@ def _check_policy_port(port: PolicyPort, faults: Faults) -> None:
 
 
 MTU_MIN_BYTES = 576
-"""What every host must be able to take (RFC 791)."""
+"""The datagram size that every host must accept (RFC 791)."""
 MTU_MAX_BYTES = 65_485
 
 
@@ -76,22 +71,24 @@ def check_network(spec: NetworkSpec, faults: Faults) -> None:
     if not is_overlay(spec):
         for name in ("encrypted", "mtu_bytes"):
             if getattr(spec, name):
-                faults.add(name, "is set", "none but for driver overlay", "remove it")
+                faults.reject(name, "is only allowed with the overlay driver", "remove it")
     if spec.driver == "host":
         for name in ("subnet", "ipv6", "ipv6_subnet"):
             if value := getattr(spec, name):
-                faults.add(name, f"is {value!r}", "none for driver host", "remove it")
+                faults.reject(
+                    name, f"is {value!r}, but the host driver does not support it", "remove it"
+                )
     least = dual_stack.MTU_MIN_BYTES if has_ipv6(spec) else MTU_MIN_BYTES
     if spec.mtu_bytes and not least <= spec.mtu_bytes <= MTU_MAX_BYTES:
         sizes = f"{least} to {MTU_MAX_BYTES}" + (" with IPv6" if has_ipv6(spec) else "")
-        faults.add("mtu_bytes", f"is {spec.mtu_bytes}", sizes, "change it, or leave it out")
+        faults.add("mtu_bytes", f"is {spec.mtu_bytes}", sizes, "change or omit it")
     size = _check_subnet(spec, faults) if spec.subnet else CUT_BITS
     if spec.ipv6_subnet and size:
         _check_ipv6_subnet(spec, size, faults)
 
 
 def _check_subnet(spec: NetworkSpec, faults: Faults) -> int:
-    """Return how many bits all its addresses share; 0 when it is none."""
+    """Return the subnet's prefix length, or 0 if it cannot be parsed."""
     try:
         size = ipaddress.IPv4Network(spec.subnet).prefixlen
     except ValueError as wrong:
@@ -110,13 +107,18 @@ def _check_ipv6_subnet(spec: NetworkSpec, ipv4_size: int, faults: Faults) -> Non
         faults.add("ipv6_subnet", f"is {text!r} ({wrong})", "an IPv6 network", "correct it")
         return
     if subnet.is_link_local or subnet.is_multicast or subnet.is_loopback:
-        faults.add("ipv6_subnet", f"is {text}", "one such as fd00:5::/64", "choose another one")
+        faults.add(
+            "ipv6_subnet",
+            f"is {text}",
+            "a unicast prefix such as fd00:5::/64",
+            "choose another one",
+        )
     largest, smallest = dual_stack.BITS_MIN, 96 + ipv4_size
     if not largest <= subnet.prefixlen <= smallest:
         faults.add(
             "ipv6_subnet",
             f"is a /{subnet.prefixlen}",
-            f"/{largest} to /{smallest}, as large as the IPv4 subnet (/{ipv4_size}) at least",
+            f"/{largest} to /{smallest}, at least as large as the IPv4 subnet (/{ipv4_size})",
             "change its size",
         )
 
@@ -126,7 +128,7 @@ WEIGHT_MAX = 100
 
 
 def validate_balancer(spec: LoadBalancerSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless the load balancer can be made."""
+    """Raise InvalidInput if a load balancer spec is invalid."""
     faults = Faults()
     check_balancer(spec, faults)
     faults.raise_any()
@@ -136,15 +138,15 @@ _DOMAIN_NAME = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASC
 
 
 def check_balancer(spec: LoadBalancerSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a load balancer's spec."""
+    """Validate a load balancer spec."""
     faults.check_name("name", spec.name)
     if spec.mode not in EndpointMode.values():
-        faults.add("mode", f"is {spec.mode}", "a virtual address, or dns", "correct it")
+        faults.add("mode", f"is {spec.mode}", "a virtual IP or dns", "correct it")
     if spec.external_name:
         _check_external_name(spec, faults)
     _check_weights(spec, faults)
     if len(spec.ports) > PORTS_MAX:
-        faults.add("ports", f"has {len(spec.ports)}", f"at most {PORTS_MAX}", "split it")
+        faults.add("ports", f"has {len(spec.ports)} entries", f"at most {PORTS_MAX}", "split it")
     for i, port in enumerate(spec.ports):
         _check_port(port, faults.under(f"ports[{i}]"))
     faults.check_unique("ports", (port_name(port.protocol, port.port) for port in spec.ports))
@@ -154,7 +156,7 @@ def check_balancer(spec: LoadBalancerSpec, faults: Faults) -> None:
         faults.check_address(f"external_addresses[{i}]", address)
     faults.check_unique("external_addresses", spec.external_addresses)
     if spec.external_addresses and not spec.ports:
-        faults.add("ports", "are none", "those that answer at external_addresses", "name them")
+        faults.reject("ports", "is required when external_addresses is set", "add a port")
     if spec.client_address not in {CLIENT_ADDRESS_KEPT, CLIENT_ADDRESS_LOCAL_ONLY}:
         faults.add("client_address", f"is {spec.client_address}", "kept or local only", "change it")
 
@@ -165,8 +167,7 @@ def _check_external_name(spec: LoadBalancerSpec, faults: Faults) -> None:
         faults.add("external_name", f"is {spec.external_name!r}", expected, "correct it")
     for field in ("selector", "external_addresses"):
         if getattr(spec, field):
-            why = "none beside external_name"
-            faults.add(field, "is given", why, "remove one of the two")
+            faults.reject(field, "cannot be combined with external_name", "remove one of them")
 
 
 def _check_weights(spec: LoadBalancerSpec, faults: Faults) -> None:
@@ -174,7 +175,7 @@ def _check_weights(spec: LoadBalancerSpec, faults: Faults) -> None:
         faults.check_number(f"weights[{i}].weight", one.weight, 0, WEIGHT_MAX)
     faults.check_unique("weights", (label_of(one.label, one.value) for one in spec.weights))
     if spec.weights and spec.affinity_s:
-        faults.add("weights", "are given", "none beside affinity_s", "remove one of the two")
+        faults.reject("weights", "cannot be combined with affinity_s", "remove one of them")
 
 
 def _check_port(port: BalancedPort, faults: Faults) -> None:
@@ -184,6 +185,6 @@ def _check_port(port: BalancedPort, faults: Faults) -> None:
     if port.protocol not in Protocol.values():
         faults.add("protocol", f"is {port.protocol}", KNOWN, "correct it")
     if port.target and port.target_name:
-        faults.add("target_name", "is given", "none beside target", "remove one of the two")
+        faults.reject("target_name", "cannot be combined with target", "remove one of them")
     if port.addresses:
-        faults.add("addresses", "are given", "none", "name them in external_addresses")
+        faults.reject("addresses", "cannot be set on a port", "use external_addresses")

@@ -1,4 +1,4 @@
-"""Checks what a spec says about the nodes that its tasks may run on, and what keeps them off."""
+"""Validates placement rules (constraints, spread, affinity, tolerations) and node taints."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from swarmpy.pb.types_pb2 import (
 WEIGHT_MAX = 100
 SKEW_MAX = 1000
 TAINT_WORD = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9_./-]{0,251}[a-zA-Z0-9])?")
-_WORD = "letters and digits, and '_', '.', '/' or '-' between them"
+_WORD = "letters and digits, optionally separated by '_', '.', '/' or '-'"
 _EFFECTS = "no-schedule, prefer-no-schedule or no-execute"
 
 
 def check_placement(placement: Placement, faults: Faults) -> None:
-    """Note what is wrong with a placement."""
+    """Validate a task's placement."""
     for i, expression in enumerate(placement.constraints):
         _check_constraint(f"constraints[{i}]", expression, faults)
     for i, key in enumerate(placement.spread):
@@ -36,7 +36,7 @@ def check_placement(placement: Placement, faults: Faults) -> None:
                 f"spread[{i}]",
                 f"is {key!r}",
                 f"one of {', '.join(KEYS)}",
-                "name the label whose values tasks shall be spread over",
+                "use the node label to spread tasks over",
             )
     for i, platform in enumerate(placement.platforms):
         if not platform.os and not platform.architecture:
@@ -52,17 +52,19 @@ def check_placement(placement: Placement, faults: Faults) -> None:
 
 
 def check_strategy(strategy: PlacementStrategy.ValueType, faults: Faults) -> None:
-    """Note a strategy that does not exist."""
+    """Check that the placement strategy exists."""
     if strategy not in PlacementStrategy.values():
         faults.add("strategy", f"is {strategy}", "spread or binpack", "correct it")
 
 
 def check_taint(taint: Taint, faults: Faults) -> None:
-    """Note what is wrong with a taint that a node shall get."""
+    """Validate a taint that is being added to a node."""
     if not TAINT_WORD.fullmatch(taint.key):
         faults.add("key", f"is {taint.key!r}", _WORD, "choose another key")
     if taint.value and not TAINT_WORD.fullmatch(taint.value):
-        faults.add("value", f"is {taint.value!r}", f"nothing, or {_WORD}", "choose another value")
+        faults.add(
+            "value", f"is {taint.value!r}", f"an empty value or {_WORD}", "choose another value"
+        )
     if taint.effect == TAINT_EFFECT_UNSPECIFIED or taint.effect not in TaintEffect.values():
         faults.add("effect", f"is {taint.effect}", _EFFECTS, "choose one")
 
@@ -85,7 +87,7 @@ def _check_neighbours(placement: Placement, faults: Faults) -> None:
 def _check_affinity(term: TaskAffinity, faults: Faults) -> None:
     if bool(term.service) == bool(term.labels):
         there = "both a service and labels" if term.service else "neither a service nor labels"
-        faults.add("", f"has {there}", "one of them", "say whose tasks it is about")
+        faults.add("", f"has {there}", "exactly one of them", "select the tasks with one")
     _check_key(term.topology_key, faults)
     faults.check_number("weight", term.weight, 0, WEIGHT_MAX)
 
@@ -96,7 +98,7 @@ def _check_key(key: str, faults: Faults) -> None:
             "topology_key",
             f"is {key!r}",
             f"one of {', '.join(KEYS)}",
-            "name what nodes have in common that are near to each other",
+            "use the node attribute that defines the topology domain",
         )
 
 
@@ -104,11 +106,10 @@ def _check_contradiction(placement: Placement, faults: Faults) -> None:
     required = [term for term in placement.affinity if not term.weight]
     for i, term in enumerate(placement.anti_affinity):
         if not term.weight and term in required:
-            faults.add(
+            faults.reject(
                 f"anti_affinity[{i}]",
-                "is required, and the affinity to the same is, too",
-                "one of them",
-                "remove one, or give it a weight",
+                "contradicts an identical required affinity",
+                "remove one of them or give it a weight",
             )
 
 
@@ -123,12 +124,12 @@ def _check_toleration(toleration: Toleration, faults: Faults) -> None:
         faults.add("operator", f"is {toleration.operator}", "equal or exists", "correct it")
     elif toleration.operator == TOLERATION_OPERATOR_EXISTS:
         if toleration.value:
-            faults.add("value", f"is {toleration.value!r}", "none with exists", "remove it")
+            faults.reject("value", "must be empty when the operator is exists", "remove it")
     elif not toleration.key:
-        faults.add("key", "is empty", "a taint's key", "write it, or use exists for any")
+        faults.add("key", "is empty", "a taint key", "set it or use exists to match any key")
     if toleration.key and not TAINT_WORD.fullmatch(toleration.key):
         faults.add("key", f"is {toleration.key!r}", _WORD, "correct it")
     if toleration.HasField("stay_s"):
         faults.check_duration("stay_s", toleration.stay_s)
         if toleration.effect not in {TAINT_EFFECT_UNSPECIFIED, TAINT_EFFECT_NO_EXECUTE}:
-            faults.add("stay_s", "is given", "the effect no-execute", "remove it")
+            faults.reject("stay_s", "is only allowed with the effect no-execute", "remove it")

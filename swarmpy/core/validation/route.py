@@ -1,7 +1,4 @@
-"""Checks what a spec says about a route, field by field.
-
-Checks what a route does to requests on their way.
-"""
+"""Validates ingress routes: matches, filters, backends, TLS and ACME settings."""
 
 from __future__ import annotations
 
@@ -36,13 +33,13 @@ _HTPASSWD = re.compile(
     r"|\$6\$(rounds=\d+\$)?[^$\s]{1,16}\$[./A-Za-z0-9]{86})"
 )
 TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-"""What names of headers, methods and cookies are made of (RFC 9110, 5.6.2)."""
+"""The syntax of header names, methods and cookie names (RFC 9110, 5.6.2)."""
 _GROUP = re.compile(r"\$(?:(\d+)|\{(\d+)\}|(.?))")
 RATE_MAX = 1_000_000
 
 
 def check_filter(one: HttpFilter, faults: Faults) -> None:
-    """Note everything that is wrong with one filter."""
+    """Validate one HTTP filter."""
     match one.WhichOneof("filter"):
         case "strip_prefix" | "add_prefix" | "replace_prefix" as kind:
             text: str = getattr(one, kind)
@@ -60,12 +57,12 @@ def check_filter(one: HttpFilter, faults: Faults) -> None:
         case "ip_allow_list":
             _check_ranges(one.ip_allow_list, faults)
         case None:
-            faults.add("", "says nothing", "one thing to do", "remove it")
+            faults.add("", "is empty", "one filter action", "remove it")
 
 
 def _check_redirect(redirect: Redirect, faults: Faults) -> None:
     if bool(redirect.scheme) == bool(redirect.regex):
-        faults.add("", "has neither or both of scheme and regex", "one of them", "choose one")
+        faults.reject("", "must have exactly one of scheme and regex", "choose one")
     elif redirect.scheme:
         if redirect.scheme not in {"http", "https"}:
             faults.add("scheme", f"is {redirect.scheme!r}", "http or https", "correct it")
@@ -77,10 +74,10 @@ def _check_redirect(redirect: Redirect, faults: Faults) -> None:
 
 def _check_replacement(redirect: Redirect, faults: Faults) -> None:
     if not redirect.replacement:
-        faults.add("replacement", "is empty", "a URL", "write where to")
+        faults.add("replacement", "is empty", "a URL", "set the redirect target")
     for found in _GROUP.finditer(redirect.replacement):
         if found[3] is not None:
-            expected = "$1 or ${1} for what the first group found"
+            expected = "$1 or ${1} to refer to a capture group"
             faults.add("replacement", f"has {found[0]!r}", expected, "correct it")
 
 
@@ -89,35 +86,39 @@ def _check_headers(headers: Mapping[str, str], faults: Faults) -> None:
         if not TOKEN.fullmatch(name):
             faults.add("", f"has {name!r}", "the name of a header", "correct it")
         if re.search(r"[\x00-\x08\x0a-\x1f\x7f]", value):
-            faults.add("", f"has a control character in {name}", "text in one line", "remove it")
+            faults.add(
+                "", f"has a control character in {name}", "a single line of text", "remove it"
+            )
 
 
 def _check_users(auth: BasicAuth, faults: Faults) -> None:
     if not auth.users:
-        faults.add("users", "is empty", "who may ask", "add a line of htpasswd")
+        faults.add("users", "is empty", "at least one user", "add an htpasswd line")
     for i, user in enumerate(auth.users):
         if not _HTPASSWD.fullmatch(user):
             expected = "NAME:HASH with bcrypt, APR1, or SHA-256 or SHA-512 crypt"
             name = user.partition(":")[0]
-            faults.add(f"users[{i}]", f"of {name!r} cannot be read", expected, "use htpasswd -nB")
+            faults.add(
+                f"users[{i}]", f"has an invalid entry for {name!r}", expected, "use htpasswd -nB"
+            )
 
 
 def _check_ranges(allowed: IpAllowList, faults: Faults) -> None:
     if not allowed.ranges:
-        faults.add("ip_allow_list.ranges", "is empty", "who may ask", "add a range")
+        faults.add("ip_allow_list.ranges", "is empty", "at least one address range", "add a range")
     faults.check_read("ip_allow_list.ranges", lambda: Ranges(allowed.ranges))
 
 
 def _check_rate(limit: RateLimit, faults: Faults) -> None:
     if not 0 < limit.average <= RATE_MAX:
-        expected = f"more than 0, and at most {RATE_MAX}"
+        expected = f"more than 0 and at most {RATE_MAX}"
         faults.add("average", f"is {limit.average:g}", expected, "change it")
     faults.check_duration("period_s", limit.period_s)
     faults.check_number("burst", limit.burst, 0, RATE_MAX)
 
 
 MATCHES_MAX = 256
-"""Of one route, and as many hosts of each match, filters and backends."""
+"""Limit for the matches, filters and backends of a route, and for the hosts of a match."""
 WEIGHT_MAX = 1_000_000
 PRIORITY_MAX = 1_000_000
 _LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
@@ -125,7 +126,7 @@ HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
 
 
 def check_route(spec: RouteSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a route's spec."""
+    """Validate a route spec."""
     faults.check_name("name", spec.name)
     for field in ("matches", "filters", "backends"):
         _check_count(field, len(getattr(spec, field)), faults)
@@ -142,10 +143,10 @@ def check_route(spec: RouteSpec, faults: Faults) -> None:
 
 
 def check_host(path: str, host: str, faults: Faults) -> None:
-    """Note what is no name of a host; `*.` may stand for its first label."""
+    """Validate a hostname. Its first label may be the wildcard `*`."""
     if not HOST.fullmatch(host) or len(host) > 253:
-        expected = "a name like shop.example, or *.example for one more label"
-        faults.add(path, f"is {host!r}", expected, "write it without port and scheme")
+        expected = "a name like shop.example or a wildcard like *.example"
+        faults.add(path, f"is {host!r}", expected, "omit the port and scheme")
 
 
 def _check_count(path: str, count: int, faults: Faults) -> None:
@@ -164,7 +165,7 @@ def _check_match(match: HttpMatch, faults: Faults) -> None:
     elif match.path:
         check_path("path", match.path, faults)
     if match.scheme not in {"", "http", "https"}:
-        faults.add("scheme", f"is {match.scheme!r}", "http or https", "leave it out for both")
+        faults.add("scheme", f"is {match.scheme!r}", "http or https", "omit it to match both")
     _check_tokens("methods", match.methods, faults)
     for i, header in enumerate(match.headers):
         at = faults.under(f"headers[{i}]")
@@ -175,14 +176,13 @@ def _check_match(match: HttpMatch, faults: Faults) -> None:
     for i, other in enumerate(match.unless):
         at = faults.under(f"unless[{i}]")
         if other.hosts or other.unless or (other.path and other.path_match != PATH_MATCH_REGEX):
-            at.add(
-                "", "has hosts, a plain path or an unless", "a pattern for its path", "write it so"
-            )
+            problem = "cannot have hosts, a nested unless, or a path that is not a regex"
+            at.reject("", problem, "match the path with a regex")
         _check_match(other, at)
 
 
 def check_path(path: str, text: str, faults: Faults) -> None:
-    """Note what is no path of a URL."""
+    """Validate a URL path."""
     if not re.fullmatch(r"/[^\s?#\x00-\x1f]*", text):
         faults.add(path, f"is {text!r}", "a path that begins with /, without ? and #", "correct it")
 
@@ -196,13 +196,15 @@ def _check_tokens(path: str, tokens: Iterable[str], faults: Faults) -> None:
 def _check_backend(backend: RouteBackend, faults: Faults) -> None:
     faults.check_name("service", backend.service)
     if bool(backend.port) == bool(backend.port_name):
-        faults.add("port", f"is {backend.port}", "a port, or the name of one", "give one of both")
+        faults.add(
+            "port", f"is {backend.port}", "either a port number or a port name", "set exactly one"
+        )
     elif backend.port:
         faults.check_number("port", backend.port, 1, 65535)
     faults.check_number("weight", backend.weight, 0, WEIGHT_MAX)
     faults.check_number("mirror_percent", backend.mirror_percent, 0, 100)
     if backend.weight and backend.mirror_percent:
-        faults.add("weight", "is given for a mirror", "a share or copies", "remove one of both")
+        faults.reject("weight", "cannot be combined with mirror_percent", "remove one of them")
 
 
 def _check_tls(spec: RouteSpec, tls: RouteTls, faults: Faults) -> None:
@@ -211,26 +213,27 @@ def _check_tls(spec: RouteSpec, tls: RouteTls, faults: Faults) -> None:
     if source == "secret":
         faults.check_name("secret", tls.secret)
     elif source and not hosts:
-        faults.add(source, "is asked for", "a host that the certificate is for", "name a host")
+        faults.reject(source, "requires a host to issue the certificate for", "add a host")
     if source == "acme":
         for host in sorted(hosts):
             if host.startswith("*") or "." not in host:
-                what = f"is asked for {host!r}"
-                faults.add("acme", what, "the whole name of a public host", "use a secret for it")
+                problem = f"cannot issue a certificate for {host!r}"
+                expected = "a public hostname without a wildcard"
+                faults.add("acme", problem, expected, "provide the certificate in a secret")
     faults.check_number("hsts_s", tls.hsts_s, 0, 10 * 365 * 86400)
 
 
 def check_acme(acme: AcmeSettings, faults: Faults) -> None:
-    """Note what is wrong with how the swarm gets certificates by ACME."""
+    """Validate the swarm's ACME settings."""
     if acme.directory and not re.fullmatch(r"https://[^\s/]+/\S*", acme.directory):
         faults.add("directory", f"is {acme.directory!r}", "an https URL", "correct it")
     if acme.email and not re.fullmatch(r"[^\s@]+@[^\s@]+", acme.email):
-        faults.add("email", f"is {acme.email!r}", "an address", "correct it")
+        faults.add("email", f"is {acme.email!r}", "an email address", "correct it")
 
 
 def _check_policy(policy: BackendPolicy, faults: Faults) -> None:
     if policy.balancing not in Balancing.values():
-        faults.add("balancing", f"is {policy.balancing}", "one that there is", "correct it")
+        faults.add("balancing", f"is {policy.balancing}", "a supported algorithm", "correct it")
     if policy.version not in HttpVersion.values():
         faults.add("version", f"is {policy.version}", "1 or 2", "correct it")
     if policy.sticky_cookie:

@@ -1,11 +1,4 @@
-"""Checks what a spec says about a cron job: its times, its runs, and what each run is.
-
-Checks what a spec says about a service beyond its tasks.
-
-Checks how a stateful service keeps its tasks.
-
-Checks how a service is to be autoscaled.
-"""
+"""Validates service and cron job specs: mode, autoscaling, ports and dependencies."""
 
 from __future__ import annotations
 
@@ -32,81 +25,82 @@ from swarmpy.pb.types_pb2 import (
 )
 
 RATIO_MAX = 10.0
-"""Of what is reserved; limits may be higher than that."""
+"""Maximum target utilization, relative to the reservation. Limits can exceed the reservation."""
 
 
 def check_autoscale(spec: ServiceSpec, faults: Faults) -> None:
-    """Note everything that is wrong with `spec.autoscale`."""
+    """Validate `spec.autoscale`."""
     config = spec.autoscale
     if spec.WhichOneof("mode") not in AUTOSCALED:
-        expected = "none: only replicated and stateful services scale themselves"
-        faults.add("", "is given", expected, "remove it")
+        faults.reject("", "is only allowed for replicated and stateful services", "remove it")
     faults.check_number("min_replicas", config.min_replicas, 1, REPLICAS_MAX)
     faults.check_number("max_replicas", config.max_replicas, 1, REPLICAS_MAX)
     if config.min_replicas > config.max_replicas:
-        what = f"is {config.min_replicas}, more than max_replicas, {config.max_replicas}"
-        faults.add("min_replicas", what, "at most that", "lower it, or raise max_replicas")
+        problem = f"is {config.min_replicas}, more than max_replicas ({config.max_replicas})"
+        faults.reject("min_replicas", problem, "lower it or raise max_replicas")
     if not config.cpu_ratio and not config.memory_ratio:
-        faults.add("", "has no aim", "cpu_ratio or memory_ratio", "set one of them")
+        faults.add("", "has no target", "cpu_ratio or memory_ratio", "set one of them")
     for field, of in (("cpu_ratio", "nano_cpus"), ("memory_ratio", "memory_bytes")):
         faults.check_number(field, getattr(config, field), 0, RATIO_MAX)
         measure = getattr(reservations_of(spec.task), of) or getattr(spec.task.limits, of)
         if getattr(config, field) and not measure:
-            expected = f"task.reservations.{of} or task.limits.{of} to measure it by"
-            faults.add(field, "is an aim", expected, "reserve some, or set a limit")
+            problem = f"requires task.reservations.{of} or task.limits.{of} as its baseline"
+            faults.reject(field, problem, "set a reservation or a limit")
     faults.check_number("tolerance", config.tolerance, 0, 1)
     faults.check_duration("scale_down_window_s", config.scale_down_window_s)
     faults.check_duration("scale_up_window_s", config.scale_up_window_s)
 
 
 HOSTNAME_MAX = 56
-"""Of what hostnames begin with: a system takes 64, and the ordinal comes after it."""
+"""Maximum length of the hostname prefix. A hostname has at most 64 characters, including the
+ordinal.
+"""
 _HOSTNAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 
 
 def check_stateful(spec: ServiceSpec, faults: Faults) -> None:
-    """Note what is wrong with `spec.stateful`, and with its updates."""
+    """Validate `spec.stateful` and the service's update settings."""
     mode, at = spec.stateful, faults.under("stateful")
     at.check_number("replicas", mode.replicas, 0, REPLICAS_MAX)
     at.check_number("first_ordinal", mode.first_ordinal, 0, REPLICAS_MAX)
     at.check_number("partition", mode.partition, 0, 2 * REPLICAS_MAX)
     if mode.hostname and not _HOSTNAME.fullmatch(mode.hostname):
-        at.add("hostname", f"is {mode.hostname!r}", "what a host's name begins with", "correct it")
+        at.add("hostname", f"is {mode.hostname!r}", "a valid hostname prefix", "correct it")
     if len(mode.hostname or spec.name) > HOSTNAME_MAX:
-        expected = f"at most {HOSTNAME_MAX}: an ordinal follows"
+        expected = f"at most {HOSTNAME_MAX} to leave room for the ordinal"
         length = len(mode.hostname or spec.name)
-        at.add("hostname", f"has {length} characters", expected, "give a shorter one")
+        at.add("hostname", f"has {length} characters", expected, "shorten it")
     check_no_double(spec, faults)
 
 
 def check_no_double(spec: ServiceSpec, faults: Faults) -> None:
-    """Note what would let an update run two tasks of one name."""
+    """Reject update settings that would run two tasks with the same name at once."""
     for field in ("update", "rollback"):
         config = getattr(spec, field)
         if config.order == UPDATE_ORDER_START_FIRST:
-            faults.add(
+            faults.reject(
                 f"{field}.order",
-                "is start-first, which would run two tasks of one name",
-                "stop-first where tasks have names",
-                "change it",
+                "is start-first, which would run two tasks with the same name",
+                "use stop-first",
             )
         if config.max_surge.count or config.max_surge.ratio:
-            faults.add(
+            faults.reject(
                 f"{field}.max_surge",
-                "is more than 0, which would run two tasks of one name",
-                "none where tasks have names",
+                "is more than 0, which would run two tasks with the same name",
                 "use max_unavailable",
             )
 
 
 FAILURES_MAX = 1000
-"""Of one run of a job: their tasks are kept as long as it is."""
+"""Maximum failures in one run of a job. Failed tasks are kept for as long as the run is."""
 SPEC_MAX_BYTES = 150_000
-"""Each task has a copy: all that one step writes must fit into one entry of the log."""
+"""Each task holds a copy of the spec, and all writes of one step must fit into one Raft
+log entry.
+"""
 
 
 def check_service(spec: ServiceSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a service's spec."""
+    """Validate a service spec."""
     faults.check_name("name", spec.name)
     _check_mode(spec, faults)
     if spec.HasField("task"):
@@ -114,10 +108,9 @@ def check_service(spec: ServiceSpec, faults: Faults) -> None:
     else:
         faults.add("task", "is missing", "a task with a container", "add it")
     if spec.task.placement.topology_spread and "global" in (spec.WhichOneof("mode") or ""):
-        faults.add(
+        faults.reject(
             "task.placement.topology_spread",
-            "is given, and the service runs on every node",
-            "a replicated service or job",
+            "is not allowed for global services and jobs, which run on every node",
             "remove it",
         )
     if spec.WhichOneof("mode") in {"replicated_job", "global_job"}:
@@ -140,15 +133,14 @@ def check_service(spec: ServiceSpec, faults: Faults) -> None:
 
 
 def _check_address(spec: ServiceSpec, faults: Faults) -> None:
-    """Only one task at a time can have an address."""
+    """A static address can belong to only one task at a time."""
     mode = spec.WhichOneof("mode")
     is_one = mode == "bare" or (mode == "replicated" and spec.replicated.replicas <= 1)
     if not is_one or spec.HasField("autoscale"):
-        faults.add(
+        faults.reject(
             "task.networks",
-            "ask for an address, and the service may have several tasks",
-            "one replica where an address is given",
-            "leave the address out, or use the service's name",
+            "has a static address, but the service can have more than one task",
+            "use one replica, or remove the address and connect by service name",
         )
     check_no_double(spec, faults)
 
@@ -156,7 +148,7 @@ def _check_address(spec: ServiceSpec, faults: Faults) -> None:
 def _check_depends_on(spec: ServiceSpec, faults: Faults) -> None:
     names = [wait.service for wait in spec.depends_on]
     if spec.name in names:
-        faults.add("depends_on", "names the service itself", "other services", "remove it")
+        faults.add("depends_on", "refers to the service itself", "other services", "remove it")
     faults.check_unique("depends_on", names)
     for i, wait in enumerate(spec.depends_on):
         if wait.condition not in DependencyCondition.values():
@@ -190,7 +182,7 @@ def _check_mode(spec: ServiceSpec, faults: Faults) -> None:
 
 def _check_job(spec: ServiceSpec, faults: Faults) -> None:
     if spec.WhichOneof("mode") not in {"replicated_job", "global_job"}:
-        faults.add("", "is given", "none: the service is no job", "remove it, or change the mode")
+        faults.reject("", "is only allowed for jobs", "remove it or change the mode")
     faults.check_number("backoff_limit", spec.job.backoff_limit, 0, FAILURES_MAX)
     faults.check_duration("active_deadline_s", spec.job.active_deadline_s)
     faults.check_duration("ttl_after_finish_s", spec.job.ttl_after_finish_s)
@@ -207,7 +199,7 @@ def _check_ports(ports: Iterable[PortConfig], faults: Faults) -> None:
         if port.mode not in PublishMode.values():
             at.add("mode", f"is {port.mode}", "mesh, host or routed", "correct it")
         if port.mode == PUBLISH_MODE_ROUTED and port.published:
-            at.add("published", f"is {port.published}", "none for a routed port", "remove it")
+            at.reject("published", "is not allowed for a routed port", "remove it")
         _check_way_in(port, at)
         if port.published:
             name = port_name(port.protocol, port.published)
@@ -216,26 +208,26 @@ def _check_ports(ports: Iterable[PortConfig], faults: Faults) -> None:
 
 
 def _check_way_in(port: PortConfig, faults: Faults) -> None:
-    """Note what cannot be done for who comes to a published port."""
+    """Validate a port's listen address, PROXY protocol and SNAT options."""
     if port.address:
         faults.check_address("address", port.address)
     if port.address and port.mode == PUBLISH_MODE_ROUTED:
-        faults.add("address", "is given", "none for a routed port", "remove it")
+        faults.reject("address", "is not allowed for a routed port", "remove it")
     if port.proxy_protocol and port.protocol != PROTOCOL_TCP:
-        faults.add("proxy_protocol", "is asked for", "only of tcp", "remove it")
+        faults.reject("proxy_protocol", "is only allowed for TCP ports", "remove it")
     for field in ("proxy_protocol", "snat"):
         if getattr(port, field) and port.mode != PUBLISH_MODE_MESH:
-            what = "none: whoever comes there is seen as he is"
-            faults.add(field, "is asked for", what, "remove it, or publish the port")
+            problem = "is only allowed for routing mesh ports"
+            faults.reject(field, problem, "remove it or publish the port in the routing mesh")
 
 
 NAME_MAX = 52
-"""A run adds a hyphen and a number to it."""
+"""Each run appends a hyphen and a number to the name."""
 HISTORY_MAX = 100
 
 
 def check_cron_job(spec: CronJobSpec, faults: Faults) -> None:
-    """Note everything that is wrong with a cron job's spec."""
+    """Validate a cron job spec."""
     faults.check_name("name", spec.name)
     if len(spec.name) > NAME_MAX:
         faults.add("name", f"has {len(spec.name)} characters", f"at most {NAME_MAX}", "shorten it")
@@ -252,14 +244,14 @@ def check_cron_job(spec: CronJobSpec, faults: Faults) -> None:
 
 def _check_cron_job_template(spec: CronJobSpec, faults: Faults) -> None:
     if spec.job.name:
-        faults.add("name", f"is {spec.job.name!r}", "none", "remove it: each run has its own")
+        faults.reject("name", "is not allowed because each run gets a generated name", "remove it")
     if spec.job.WhichOneof("mode") not in {"replicated_job", "global_job"}:
-        faults.add("mode", "is no job", "replicated_job or global_job", "set one of them")
+        faults.add("mode", "is not a job mode", "replicated_job or global_job", "set one of them")
     if spec.job.endpoint.ports:
-        faults.add("endpoint.ports", "is given", "none", "remove it: runs publish no ports")
+        faults.reject("endpoint.ports", "is not allowed for cron jobs", "remove it")
     run = ServiceSpec()
     run.CopyFrom(spec.job)
     run.name = "run"
     if run.WhichOneof("mode") is None:
-        run.global_job.SetInParent()  # that it is missing has been said
+        run.global_job.SetInParent()  # the missing mode was already reported
     check_service(run, faults)

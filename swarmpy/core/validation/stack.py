@@ -1,4 +1,7 @@
-"""Says of a spec, before anything is stored, whether it can be done; all faults at once."""
+"""Entry points of validation: stacks, their objects, and node and cluster updates.
+
+Each `validate_*` function raises one InvalidInput that lists all errors, one per line.
+"""
 
 from __future__ import annotations
 
@@ -30,39 +33,41 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Availability, NodeRole, PortConfig
 
 STACK_MAX_BYTES = 4_000_000
-"""Within what one call may carry."""
+"""Below the size limit of one gRPC request."""
 BATCH_MAX = 1000
-"""Configs or secrets of one call. Raised: it holds up the leader for longer."""
+"""Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
 
 
 def validate_service(spec: ServiceSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless the spec can be stored."""
+    """Raise InvalidInput if a service spec is invalid."""
     faults = Faults()
     check_service(spec, faults)
     faults.raise_any()
 
 
 def validate_service_update(old: ServiceSpec, new: ServiceSpec) -> None:
-    """Raise InvalidInput when `new` is faulty or not a successor of `old`."""
+    """Raise InvalidInput if `new` is invalid or changes the name or mode of `old`."""
     faults = Faults()
     check_service(new, faults)
     _check_same_name(old.name, new.name, "service", faults)
     was, will_be = old.WhichOneof("mode"), new.WhichOneof("mode")
     if will_be is not None and will_be != was:
         remedy = f"remove it first: swarmpy service rm {old.name}"
-        faults.add("mode", f"of service {old.name!r} is {will_be}", f"{was} as before", remedy)
+        faults.reject(
+            "mode", f"of service {old.name!r} cannot change from {was} to {will_be}", remedy
+        )
     faults.raise_any()
 
 
 def validate_cron_job(spec: CronJobSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless the spec can be stored."""
+    """Raise InvalidInput if a cron job spec is invalid."""
     faults = Faults()
     check_cron_job(spec, faults)
     faults.raise_any()
 
 
 def validate_cron_job_update(old: CronJobSpec, new: CronJobSpec) -> None:
-    """Raise InvalidInput when `new` is faulty or not a successor of `old`."""
+    """Raise InvalidInput if `new` is invalid or changes the name of `old`."""
     faults = Faults()
     check_cron_job(new, faults)
     _check_same_name(old.name, new.name, "cron job", faults)
@@ -70,24 +75,26 @@ def validate_cron_job_update(old: CronJobSpec, new: CronJobSpec) -> None:
 
 
 def validate_network(spec: NetworkSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless the network can be made."""
+    """Raise InvalidInput if a network spec is invalid."""
     faults = Faults()
     check_network(spec, faults)
     faults.raise_any()
 
 
 def validate_config(spec: ConfigSpec | SecretSpec) -> None:
-    """Raise InvalidInput, one line per fault, unless a config or secret can be stored."""
+    """Raise InvalidInput if a config or secret spec is invalid."""
     faults = Faults()
     check_data(spec, faults)
     faults.raise_any()
 
 
 def validate_configs(specs: Sequence[ConfigSpec | SecretSpec]) -> None:
-    """Likewise, of several that are to be stored together."""
+    """Raise InvalidInput if a batch of configs or secrets is invalid."""
     faults = Faults()
     if len(specs) > BATCH_MAX:
-        faults.add("specs", f"are {len(specs)}", f"at most {BATCH_MAX}", "make several calls")
+        faults.add(
+            "specs", f"has {len(specs)} entries", f"at most {BATCH_MAX}", "make several calls"
+        )
         faults.raise_any()
     faults.check_unique("specs", [spec.name for spec in specs])
     for place, spec in enumerate(specs):
@@ -96,7 +103,7 @@ def validate_configs(specs: Sequence[ConfigSpec | SecretSpec]) -> None:
 
 
 def validate_node_update(request: UpdateNodeRequest) -> None:
-    """Raise InvalidInput, one line per fault, unless a node can become what is asked for."""
+    """Raise InvalidInput if a node update is invalid."""
     faults = Faults()
     if request.availability not in Availability.values():
         faults.add("availability", "is unknown", "active, pause or drain", "correct it")
@@ -105,29 +112,29 @@ def validate_node_update(request: UpdateNodeRequest) -> None:
     for name in request.labels_add:
         faults.check_name("labels_add", name)
         if name in request.labels_remove:
-            faults.add("labels_remove", f"has {name!r} too", "to add or to remove", "choose one")
+            faults.reject("labels_remove", f"has {name!r}, which is also added", "choose one")
     for i, taint in enumerate(request.taints_add):
         check_taint(taint, faults.under(f"taints_add[{i}]"))
         if taint.key in request.taints_remove:
-            faults.add("taints_remove", f"has {taint.key!r} too", "to add or remove", "choose one")
+            faults.reject("taints_remove", f"has {taint.key!r}, which is also added", "choose one")
     check_maintenance(request.maintenance, faults.under("maintenance"))
     faults.raise_any()
 
 
 def validate_cluster_settings(settings: ClusterSpec) -> None:
-    """Raise InvalidInput unless a swarm can be told so."""
+    """Raise InvalidInput if the cluster settings are invalid."""
     faults = Faults()
     check_settings(settings, faults)
     faults.raise_any()
 
 
 def validate_stack(spec: StackSpec) -> None:
-    """Raise InvalidInput, one line per fault in the whole stack."""
+    """Raise InvalidInput if anything in a stack is invalid."""
     faults_of_stack(spec).raise_any()
 
 
 def faults_of_stack(spec: StackSpec) -> Faults:
-    """Return what is wrong in the whole stack."""
+    """Return all validation errors of a stack."""
     faults = Faults()
     faults.check_name("name", spec.name)
     for kind, rows in (
@@ -167,12 +174,12 @@ def faults_of_stack(spec: StackSpec) -> Faults:
 
 
 def validate_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> None:
-    """Raise InvalidInput, one line per fault, unless roles of no stack can be stored."""
+    """Raise InvalidInput if cluster-scoped roles or role bindings are invalid."""
     faults_of_roles(roles, bindings).raise_any()
 
 
 def faults_of_roles(roles: Sequence[RoleSpec], bindings: Sequence[RoleBindingSpec]) -> Faults:
-    """Return what is wrong with roles of no stack."""
+    """Return all validation errors of cluster-scoped roles and role bindings."""
     faults = Faults()
     _check_roles(roles, bindings, faults)
     return faults
@@ -202,17 +209,17 @@ def _check_rules(spec: StackSpec, faults: Faults) -> None:
 
 def _check_same_name(old: str, new: str, kind: str, faults: Faults) -> None:
     if new != old:
-        faults.add("name", f"is {new!r}", f"{old!r} as before", f"make a new {kind}")
+        faults.reject("name", f"cannot change from {old!r} to {new!r}", f"create a new {kind}")
 
 
 def _collide(port: PortConfig, other: PortConfig) -> bool:
-    """Say whether two ports of one number cannot both answer."""
+    """Return whether two published ports with the same number conflict."""
     both_host = port.mode == other.mode == PUBLISH_MODE_HOST
     return not both_host and share_address(port.address, other.address)
 
 
 def _check_ports_across(spec: StackSpec, faults: Faults) -> None:
-    """Two services cannot answer on one port, unless each only does so where it runs."""
+    """Two services cannot publish the same port, unless both use host mode."""
     owners: dict[str, list[tuple[str, PortConfig]]] = {}
     for service in spec.services:
         for port in service.endpoint.ports:
@@ -223,9 +230,8 @@ def _check_ports_across(spec: StackSpec, faults: Faults) -> None:
             owner = next((one for one, other in others if _collide(port, other)), service.name)
             others.append((service.name, port))
             if owner != service.name:
-                faults.add(
+                faults.reject(
                     f"services[{service.name}].endpoint.ports",
-                    f"publishes {name} as {owner} does",
-                    "a port of its own",
+                    f"publishes {name}, which {owner} already publishes",
                     "publish another port",
                 )

@@ -1,7 +1,4 @@
-"""Checks what a spec says about one task: its containers, resources, restarts and place.
-
-Checks what a spec says about the inside of a pod: its containers, probes, hooks and restarts.
-"""
+"""Validates a task spec: containers, probes, hooks, resources, restart policy and placement."""
 
 from __future__ import annotations
 
@@ -28,16 +25,16 @@ THRESHOLD_MAX = 1000
 NOT_OF_INIT = frozenset({*CARED_FOR, "health_check"})
 PORT_MAX = 65535
 PERIOD_MIN_S = 0.1
-_ACTION = "one of exec, http_get, tcp_socket and grpc"
+_ACTION = "one of exec, http_get, tcp_socket or grpc"
 
 
 def check_pod(task: TaskSpec, faults: Faults) -> None:
-    """Note what is wrong with a task as a whole of containers."""
+    """Validate the set of containers in a task."""
     if not task.containers:
-        faults.add("containers", "is empty", "at least one container", "name one")
+        faults.add("containers", "is empty", "at least one container", "add one")
     count = len(task.containers) + len(task.init_containers)
     if count > CONTAINERS_MAX:
-        faults.add("containers", f"are {count}", f"{CONTAINERS_MAX} at most", "remove some")
+        faults.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
     if is_pod(task):
         _check_names(task, faults)
     if task.container_restart not in ContainerRestart.values():
@@ -47,7 +44,7 @@ def check_pod(task: TaskSpec, faults: Faults) -> None:
         at = faults.under(f"init_containers[{i}]")
         for field, _ in container.ListFields():
             if field.name in NOT_OF_INIT:
-                at.add(field.name, "is given", "none: it runs to its end", "remove it")
+                at.reject(field.name, "is not allowed for init containers", "remove it")
     for i, container in enumerate(task.containers):
         check_cared_for(container, faults.under(f"containers[{i}]"))
 
@@ -56,23 +53,23 @@ def _check_names(task: TaskSpec, faults: Faults) -> None:
     for field in ("containers", "init_containers"):
         for i, container in enumerate(getattr(task, field)):
             if not container.name:
-                faults.add(f"{field}[{i}].name", "is empty", "a name", "write one")
+                faults.add(f"{field}[{i}].name", "is empty", "a name", "set one")
     faults.check_unique("containers", (one.name for one in all_containers(task) if one.name))
 
 
 def check_job_restart(task: TaskSpec, faults: Faults) -> None:
-    """Note what cannot be said of a task that is to end."""
+    """Reject a restart policy that would keep a job's task from completing."""
     if task.container_restart == CONTAINER_RESTART_ALWAYS:
         faults.add(
             "container_restart",
             "is always",
-            "on-failure or never: a job's tasks end",
+            "on-failure or never for a job",
             "choose one of them",
         )
 
 
 def check_cared_for(container: ContainerSpec, faults: Faults) -> None:
-    """Note what is wrong with a container's probes and hooks."""
+    """Validate a container's probes and lifecycle hooks."""
     for field, value in container.ListFields():
         at = faults.under(field.name)
         if isinstance(value, Probe):
@@ -83,11 +80,16 @@ def check_cared_for(container: ContainerSpec, faults: Faults) -> None:
         successes = getattr(container, name).success_threshold
         if successes > 1:
             at = faults.under(name)
-            at.add("success_threshold", f"is {successes}", "1 but for readiness", "remove it")
+            at.add(
+                "success_threshold",
+                f"is {successes}",
+                "1 for startup and liveness probes",
+                "remove it",
+            )
     grace_s = container.readiness_probe.grace_s
     if grace_s:
         at = faults.under("readiness_probe")
-        at.add("grace_s", f"is {grace_s:g}", "none: it ends nothing", "remove it")
+        at.reject("grace_s", "is not allowed for readiness probes", "remove it")
 
 
 def _check_hook(hook: Hook, faults: Faults) -> None:
@@ -97,7 +99,7 @@ def _check_hook(hook: Hook, faults: Faults) -> None:
         case "http_get":
             _check_http(hook.http_get, faults.under("http_get"))
         case _:
-            faults.add("", "has no action", "exec or http_get", "write one")
+            faults.add("", "has no action", "exec or http_get", "set one")
 
 
 def _check_probe(probe: Probe, faults: Faults) -> None:
@@ -111,7 +113,7 @@ def _check_probe(probe: Probe, faults: Faults) -> None:
         case "grpc":
             faults.check_number("grpc.port", probe.grpc.port, 1, PORT_MAX)
         case _:
-            faults.add("", "has no action", _ACTION, "write one")
+            faults.add("", "has no action", _ACTION, "set one")
     for field in ("initial_delay_s", "timeout_s", "grace_s"):
         faults.check_duration(field, getattr(probe, field))
     if probe.period_s:
@@ -122,7 +124,7 @@ def _check_probe(probe: Probe, faults: Faults) -> None:
 
 def _check_exec(action: ExecAction, faults: Faults) -> None:
     if not action.command or not action.command[0]:
-        faults.add("command", "is empty", "a program and its arguments", "write it")
+        faults.add("command", "is empty", "a program and its arguments", "set it")
 
 
 def _check_http(action: HttpAction, faults: Faults) -> None:
@@ -131,18 +133,20 @@ def _check_http(action: HttpAction, faults: Faults) -> None:
         faults.add("path", f"is {action.path!r}", "a path that begins with /", "correct it")
     for text in (action.path, action.host, *action.headers, *action.headers.values()):
         if any(char in text for char in "\r\n\0") or (text == action.path and " " in text):
-            faults.add("headers", f"has {text!r}", "words on one line", "correct it")
+            faults.add("headers", f"has {text!r}", "a single line of text", "correct it")
 
 
 NANO_CPUS_MIN = 10_000_000
 GENERIC_MAX = 1_000_000
-"""Of one kind: enough to count anything, and too few to overflow a sum."""
+"""Per resource kind: large enough for any real count, and small enough that sums cannot
+overflow.
+"""
 MEMORY_LIMIT_MIN_BYTES = 6 << 20
-"""An engine refuses smaller limits than these two."""
+"""Container engines reject limits below this value and NANO_CPUS_MIN."""
 
 
 def check_task(task: TaskSpec, faults: Faults) -> None:
-    """Note what is wrong with a task's spec."""
+    """Validate a task spec."""
     check_pod(task, faults)
     for field in ("containers", "init_containers"):
         for i, container in enumerate(getattr(task, field)):
@@ -156,9 +160,9 @@ def check_task(task: TaskSpec, faults: Faults) -> None:
     check_placement(task.placement, faults.under("placement"))
     for i, attachment in enumerate(task.networks):
         if not attachment.network:
-            faults.add(f"networks[{i}].network", "is empty", "a network's name", "write it")
+            faults.add(f"networks[{i}].network", "is empty", "a network name", "set it")
         if attachment.address and not _is_ipv4(attachment.address):
-            what, expected = f"is {attachment.address!r}", "an IPv4 address: 10.20.0.5"
+            what, expected = f"is {attachment.address!r}", "an IPv4 address such as 10.20.0.5"
             faults.add(f"networks[{i}].address", what, expected, "correct it")
     faults.check_unique("networks", (attachment.network for attachment in task.networks))
 
@@ -177,16 +181,15 @@ def _check_reservations(reserved: Resources, limits: Resources, faults: Faults) 
         if reservation < 0:
             faults.add(f"reservations.{field}", f"is {reservation}", "0 or more", "change it")
         if limit and reservation > limit:
-            faults.add(
+            faults.reject(
                 f"reservations.{field}",
-                f"reserves {reservation} but limits to {limit} ({unit})",
-                "a reservation within the limit",
-                "lower it, or raise the limit",
+                f"is {reservation}, more than the limit of {limit} {unit}",
+                "lower it or raise the limit",
             )
     if reserved.disk_bytes < 0:
         faults.add("reservations.disk_bytes", f"is {reserved.disk_bytes}", "0 or more", "change it")
     if reserved.pids:
-        faults.add("reservations.pids", f"is {reserved.pids}", "none", "reserve generic pids")
+        faults.reject("reservations.pids", "is not supported", "reserve a generic resource instead")
     for kind, count in reserved.generic.items():
         faults.check_name("reservations.generic", kind)
         faults.check_number(f"reservations.generic[{kind}]", count, 1, GENERIC_MAX)
@@ -195,7 +198,7 @@ def _check_reservations(reserved: Resources, limits: Resources, faults: Faults) 
 def _check_limits(limits: Resources, faults: Faults) -> None:
     if limits.generic:
         there = ", ".join(sorted(limits.generic))
-        faults.add("limits.generic", f"has {there}", "none", "use reservations.generic")
+        faults.reject("limits.generic", f"cannot limit {there}", "use reservations.generic")
     for field, least in (
         ("nano_cpus", NANO_CPUS_MIN),
         ("memory_bytes", MEMORY_LIMIT_MIN_BYTES),
@@ -205,8 +208,7 @@ def _check_limits(limits: Resources, faults: Faults) -> None:
         if limit and limit < least:
             faults.add(f"limits.{field}", f"is {limit}", f"{least} or more", "raise it")
     if limits.disk_bytes:
-        what = f"is {limits.disk_bytes}"
-        faults.add("limits.disk_bytes", what, "none", "use reservations.disk_bytes")
+        faults.reject("limits.disk_bytes", "is not supported", "use reservations.disk_bytes")
 
 
 def _check_restart(restart: RestartPolicy, faults: Faults) -> None:

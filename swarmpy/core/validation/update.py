@@ -1,7 +1,4 @@
-"""Checks how a service's tasks are replaced, and refuses what contradicts itself.
-
-Checks what people ask for that takes tasks off nodes: budgets, maintenance, balance.
-"""
+"""Validates update and rollback settings, disruption budgets, maintenance and rebalancing."""
 
 from __future__ import annotations
 
@@ -25,11 +22,11 @@ from swarmpy.pb.types_pb2 import (
 PRIORITY_MAX = 1_000_000_000
 MOVES_MAX = 1000
 INTERVAL_MIN_S = 5.0
-"""Shorter looks cost the leader more than a spread that comes sooner is worth."""
+"""Rebalancing more often costs the leader more than the faster spread is worth."""
 
 
 def check_disruption(budget: DisruptionBudget, faults: Faults) -> None:
-    """Note what is wrong with how many tasks may be away."""
+    """Validate a disruption budget."""
     for field in ("max_unavailable", "min_available"):
         if budget.HasField(field):
             given = getattr(budget, field)
@@ -38,7 +35,7 @@ def check_disruption(budget: DisruptionBudget, faults: Faults) -> None:
 
 
 def check_maintenance(window: MaintenanceWindow, faults: Faults) -> None:
-    """Note a window that never opens or never ends; an empty one is none."""
+    """Validate a maintenance window. An empty message means that there is no window."""
     if window == MaintenanceWindow():
         return
     length_s = (window.ends_at_ms - window.starts_at_ms) / 1000
@@ -46,28 +43,27 @@ def check_maintenance(window: MaintenanceWindow, faults: Faults) -> None:
         faults.add(
             "ends_at_ms",
             f"is {length_s:g} s after the start",
-            "a time after it, by at most 604800 s (7 days)",
+            "more than 0 and at most 604800 s (7 days)",
             "correct the times",
         )
 
 
 def check_rebalance(policy: RebalancePolicy, faults: Faults) -> None:
-    """Note what is wrong with a policy; what it leaves out has a default."""
+    """Validate a rebalance policy. Unset fields have defaults."""
     faults.check_number("moves_at_once", policy.moves_at_once, 0, MOVES_MAX)
     if policy.interval_s:
         faults.check_number("interval_s", policy.interval_s, INTERVAL_MIN_S, DURATION_MAX_S)
 
 
 def check_updates(spec: ServiceSpec, faults: Faults) -> None:
-    """Note what is wrong with a service's updates and rollbacks."""
+    """Validate a service's update and rollback settings."""
     _check_config(spec.update, faults.under("update"))
     _check_config(spec.rollback, faults.under("rollback"))
     if spec.rollback.failure_action == FAILURE_ACTION_ROLLBACK:
-        faults.add(
+        faults.reject(
             "rollback.failure_action",
-            "is rollback, and a rollback has nothing to return to",
-            "pause or continue",
-            "change it",
+            "is rollback, but a rollback cannot be rolled back",
+            "use pause or continue",
         )
     _check_host_ports(spec, faults)
 
@@ -78,8 +74,8 @@ def _check_config(update: UpdateConfig, faults: Faults) -> None:
     if has_budgets(update):
         for field in ("parallelism", "delay_s"):
             if getattr(update, field):
-                what = "is given, and max_surge or max_unavailable, too"
-                faults.add(field, what, "batches or budgets", "remove one of them")
+                problem = "cannot be combined with max_surge or max_unavailable"
+                faults.reject(field, problem, "remove one of them")
     faults.check_number("max_failure_ratio", update.max_failure_ratio, 0, 1)
     faults.check_number("delay_s", update.delay_s, 0, DURATION_MAX_S)
     faults.check_number("monitor_s", update.monitor_s, 0, DURATION_MAX_S)
@@ -98,33 +94,26 @@ def _check_config(update: UpdateConfig, faults: Faults) -> None:
 
 
 def _check_ways_to_move(update: UpdateConfig, faults: Faults) -> None:
-    """Note budgets that let no slot move, or not in the order that is asked for."""
+    """Reject budgets that allow no progress or that contradict the update order."""
     surges, misses = _is_some(update.max_surge), _is_some(update.max_unavailable)
     if update.HasField("max_unavailable") and not surges and not misses:
-        faults.add(
-            "max_unavailable",
-            "and max_surge are 0",
-            "one of them to be more",
-            "allow a surge, or tasks to be missing",
-        )
+        faults.reject("max_unavailable", "and max_surge cannot both be 0", "raise one of them")
     elif update.order == UPDATE_ORDER_START_FIRST and misses:
-        faults.add(
+        faults.reject(
             "max_unavailable",
-            "lets tasks stop first, and the order is start-first",
-            "a surge alone",
-            "use max_surge, or change the order",
+            "must be 0 when the order is start-first",
+            "use max_surge or change the order",
         )
     elif update.order == UPDATE_ORDER_START_FIRST and update.HasField("max_surge") and not surges:
-        faults.add(
+        faults.reject(
             "max_surge",
-            "is 0, and the order is start-first",
-            "more than 0",
-            "allow a surge, or change the order",
+            "must be more than 0 when the order is start-first",
+            "raise it or change the order",
         )
 
 
 def _check_host_ports(spec: ServiceSpec, faults: Faults) -> None:
-    """Note updates that start a second task on a node where the first one has the port."""
+    """Reject updates of a global service whose new task would need the old task's host port."""
     taken = [
         port_name(port.protocol, port.published)
         for port in spec.endpoint.ports
@@ -135,11 +124,10 @@ def _check_host_ports(spec: ServiceSpec, faults: Faults) -> None:
     for name, update in (("update", spec.update), ("rollback", spec.rollback)):
         has_order = update.order == UPDATE_ORDER_START_FIRST
         if has_order or _is_some(update.max_surge):
-            faults.add(
+            faults.reject(
                 f"{name}.{'order' if has_order else 'max_surge'}",
-                f"starts a second task on each node, where the first one has {taken[0]}",
-                "stop-first where a port of every node is taken",
-                "change it, or publish the port in the mesh",
+                f"would start a new task while the old one still holds host port {taken[0]}",
+                "use stop-first without a surge or publish the port in the routing mesh",
             )
 
 

@@ -1,0 +1,1 @@
+"""Raft's durable state: the encrypted write-ahead log and snapshot files."""

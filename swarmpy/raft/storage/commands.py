@@ -1,4 +1,4 @@
-"""What an entry of the log says: its first byte tells a transaction from a membership."""
+"""Encodes log entry commands. The first byte is the type: transaction, no-op or membership."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Voter:
     address: str
     """host:port"""
     log_id: int = 0
-    """Of the log it joined with; 0 while nobody has noted it."""
+    """The id of the log that it joined with, or 0 if that has not been recorded yet."""
 
 
 Members: TypeAlias = Mapping[str, Voter]
@@ -35,12 +35,12 @@ NO_OP_COMMAND: Final = bytes([NO_OP])
 
 
 def numbered(commands: Iterable[bytes], first_index: int, term: int) -> list[Entry]:
-    """Return commands as entries that follow each other."""
+    """Return consecutive entries for the commands."""
     return list(zip(commands, count(first_index), repeat(term)))
 
 
 def write_runs(entries: Iterable[Entry], add: Callable[[], RaftRun]) -> None:
-    """Write entries that follow each other into runs, which `add` gives: one for each term."""
+    """Encode consecutive entries as one run per term. `add` creates each run."""
     for term, of_term in groupby(entries, itemgetter(2)):
         commands, indexes, _ = zip(*of_term, strict=True)
         run = add()
@@ -54,7 +54,7 @@ def transaction(data: bytes) -> bytes:
 
 
 def membership(members: Members) -> bytes:
-    """Return the command that makes these the members."""
+    """Return the command that sets the membership."""
     return bytes([MEMBERSHIP]) + encode_members(members).SerializeToString(deterministic=True)
 
 
@@ -77,7 +77,7 @@ def addresses_of(members: Members) -> dict[str, str]:
 
 
 def members_in(command: bytes) -> Members | None:
-    """Return the members a command sets, None when it is not about members."""
+    """Return the members that a command sets, or None if it is not a membership command."""
     if command[0] != MEMBERSHIP:
         return None
     return decode_members(RaftMembers.FromString(command[1:]))

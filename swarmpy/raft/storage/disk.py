@@ -1,4 +1,4 @@
-"""A real disk: the few operations that durability rests on, each as durable as it says."""
+"""The file system operations that durability depends on, with the required fsync calls."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 class LocalDisk:
-    """Implements `seams.Disk`. OSError goes through: ENOSPC and EIO mean what they say."""
+    """Implements `interfaces.Disk`. OSError, such as ENOSPC or EIO, propagates unchanged."""
 
     def __init__(self) -> None:
         self._queues: WeakKeyDictionary[AbstractEventLoop, KernelSync | None] = WeakKeyDictionary()
@@ -74,7 +74,7 @@ class LocalDisk:
         _sync_dir(path.parent)
 
     def _queue(self) -> KernelSync | None:
-        """Return the running loop's queue of syncs; None when there is none here."""
+        """Return the running loop's AIO sync queue, or None if the kernel provides none."""
         loop = asyncio.get_running_loop()
         if loop not in self._queues:
             self._queues[loop] = KernelSync.open()
@@ -82,10 +82,10 @@ class LocalDisk:
 
 
 class LocalAppendFile:
-    """Implements `seams.AppendFile`. A failed append leaves what was appended before.
+    """Implements `interfaces.AppendFile`. A failed append leaves earlier data intact.
 
-    To make a file longer, the file system must commit its journal with each sync; to write over
-    zeros it need not. So whatever makes a file longer brings the next zeros along.
+    Syncing a file that grew requires a file system journal commit, but syncing overwritten zeros
+    does not. Each append that extends the file therefore preallocates more zeros.
     """
 
     def __init__(
@@ -94,10 +94,10 @@ class LocalAppendFile:
         self._queue = queue
         self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
         self._end = self._file_end = os.fstat(self._descriptor).st_size
-        """Of what was appended, and of the zeros behind it."""
+        """The end of the appended data, and the end of the preallocated zeros."""
         self._zeros = bytes(ahead_bytes)
         self._use = threading.Lock()
-        """Held by a sync in its thread, so that `close` does not pull the file from under it."""
+        """Held during a sync in a thread, so that `close` waits for it."""
 
     def append(self, data: bytes) -> None:
         end = self._end + len(data)
@@ -130,7 +130,7 @@ class LocalAppendFile:
             os.close(self._descriptor)
 
     def _write_ahead(self, end: int) -> None:
-        """Write zeros from `end` on. Where there is no room for them, there are none any more."""
+        """Preallocate zeros from `end`. If there is no space, disable preallocation."""
         self._file_end = end
         try:
             _write_all(self._descriptor, self._zeros, end)
@@ -164,7 +164,7 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
 
 
 def _sync_dir(path: Path) -> None:
-    """Make the names in a directory durable."""
+    """Make a directory's entries durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

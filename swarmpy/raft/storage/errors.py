@@ -1,6 +1,7 @@
-"""Why a file of log or snapshots is not read: each reason with what to do about it.
+"""Errors for log and snapshot files that cannot be loaded, each with a remedy.
 
-All of them are `StorageCorrupt` and name the file; nothing but a torn tail is cut before.
+All are `StorageCorrupt` and name the file. Recovery modifies nothing before it raises one, except
+that it truncates a torn tail.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import Final
 
 from swarmpy.errors import StorageCorrupt
 
-_REJOIN: Final = "remove this manager from the swarm and join it anew"
+_REJOIN: Final = "remove this manager from the swarm and join it again"
 
 
 def damaged(path: Path, offset: int) -> StorageCorrupt:
@@ -18,7 +19,7 @@ def damaged(path: Path, offset: int) -> StorageCorrupt:
 
 
 def altered(path: Path, offset: int) -> StorageCorrupt:
-    """The checksum is right and the seal is broken: no disk does that."""
+    """The checksum is valid but authentication fails, which a disk fault cannot cause."""
     return StorageCorrupt(
         f"{path} was altered at byte {offset}: it is not what this manager wrote there",
         remedy=f"find out who writes to its directory, then {_REJOIN}",
@@ -34,15 +35,15 @@ def newer_version(path: Path, version: int) -> StorageCorrupt:
 
 def foreign(path: Path, cluster_id: str, expected: str) -> StorageCorrupt:
     return StorageCorrupt(
-        f"{path} belongs to swarm {cluster_id}, and this manager to {expected}",
-        remedy="start it with the state directory it had in this swarm, or join anew",
+        f"{path} belongs to swarm {cluster_id}, but this manager belongs to {expected}",
+        remedy="start it with the state directory it had in this swarm, or join it again",
     )
 
 
 def renamed(path: Path, name: str) -> StorageCorrupt:
     return StorageCorrupt(
         f"{path} was written as {name}: files were swapped, copied or renamed",
-        remedy=f"give the files their own names again, or {_REJOIN}",
+        remedy=f"restore the original file names, or {_REJOIN}",
     )
 
 
@@ -55,7 +56,7 @@ def no_key(path: Path, key_id: int) -> StorageCorrupt:
 
 def wrong_key(path: Path, key_id: int) -> StorageCorrupt:
     return StorageCorrupt(
-        f"{path} was encrypted with another data key {key_id} than this manager has",
+        f"{path} was encrypted with a data key {key_id} that differs from this manager's",
         remedy=f"restore the key file that belongs to this directory, or {_REJOIN}",
     )
 
@@ -74,13 +75,13 @@ def missing_newest(directory: Path, number: int) -> StorageCorrupt:
 
 def resized(path: Path, size: int, expected: int) -> StorageCorrupt:
     return StorageCorrupt(
-        f"{path} has {size} bytes and had {expected} when it was finished", remedy=_REJOIN
+        f"{path} has {size} bytes but had {expected} when it was closed", remedy=_REJOIN
     )
 
 
 def older_after_newer(path: Path) -> StorageCorrupt:
     return StorageCorrupt(
-        f"{path} has format version 1 and stands behind a newer one: it was put there",
+        f"{path} has format version 1 but follows a newer format: this manager did not write it",
         remedy=f"find out who writes to its directory, then {_REJOIN}",
     )
 
@@ -93,7 +94,7 @@ def out_of_order(path: Path, index: int, last_index: int) -> StorageCorrupt:
 
 def does_not_reach(first_index: int, directory: Path, why: str) -> StorageCorrupt:
     return StorageCorrupt(
-        f"the Raft log begins at entry {first_index}, and no whole snapshot in {directory} "
-        f"holds what was before{why}",
+        f"the Raft log begins at entry {first_index}, and no complete snapshot in {directory} "
+        f"covers the earlier entries{why}",
         remedy=_REJOIN,
     )

@@ -1,10 +1,10 @@
-"""What every file begins with: its format, whose it is, and what it is sealed with.
+"""The header of every log and snapshot file: format version, owner and encryption parameters.
 
     magic 8 | version 2 | length 2 | crc32c 4 | RaftFileHeader | tag 16
 
-The first 16 bytes mean the same in every version to come, and the checksum covers all but
-itself: a newer version is told from damage. The tag is made with the file's key: a wrong key
-is told from damage as well, before anything else is read.
+The first 16 bytes have the same meaning in all versions, and the checksum covers everything but
+itself, so a newer version can be distinguished from corruption. The tag is computed with the file's
+key, so a wrong key can be distinguished from corruption too, before any record is read.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from swarmpy.raft.storage.sealing import SALT_BYTES, TAG_BYTES, FileSeal, Sealin
 MAGIC: Final = b"\xa5SwPyR2\n"
 VERSION: Final = 3
 _READ: Final = (2, VERSION)
-"""Version 2 differs in that each entry of the log is a `RaftRecord` of its own."""
+"""Version 2 differs in that each log entry is a separate `RaftRecord`."""
 _FIXED: Final = struct.Struct("<8sHH")
 _CRC: Final = struct.Struct("<I")
 _BODY_AT: Final = _FIXED.size + _CRC.size
@@ -31,11 +31,11 @@ _BODY_AT: Final = _FIXED.size + _CRC.size
 
 @dataclass(frozen=True, slots=True)
 class FileHeader:
-    """A header that was made, or read and believed."""
+    """A header that was just created, or that was read and verified."""
 
     content: RaftFileHeader
     data: bytes
-    """All of it as it stands in the file."""
+    """The complete header as it is stored in the file."""
     seal: FileSeal
 
 
@@ -60,10 +60,10 @@ def make_header(
 
 
 def read_header(data: bytes, path: Path, sealing: Sealing) -> FileHeader | None:
-    """Return a file's header; None when it is incomplete or damaged.
+    """Return a file's header, or None if it is incomplete or damaged.
 
     Raises:
-        StorageCorrupt: it is whole, but not of a file that this manager may read here.
+        StorageCorrupt: the header is intact but has the wrong version, swarm, name or key.
     """
     if len(data) < _BODY_AT:
         return None

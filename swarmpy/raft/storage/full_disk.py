@@ -30,7 +30,7 @@ def is_out_of_space(error: BaseException | None) -> bool:
 class FullDisk:
     """`with full_disk:` continues after the block when the disk is full; other errors propagate.
 
-    Records that could not be written stay queued in the log and are retried each turn. Messages
+    Records that could not be written stay queued in the log and are retried each step. Messages
     that were to follow the write are not sent, so peers see a lost frame.
 
     A failed write sets `is_full`. Only a probe that finds room for the largest proposal clears

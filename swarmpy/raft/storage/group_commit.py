@@ -1,4 +1,4 @@
-"""Makes the log durable beside the loop: while one sync runs, the next group gathers."""
+"""Group commit: syncs the log in the background while the next group of writes accumulates."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ log = structlog.get_logger()
 
 
 class GroupCommit:
-    """One sync at a time, each for everything that was written before it began.
+    """Runs one sync at a time, covering everything written before it started.
 
-    A sync that fails is a failure of the node: what it covered may be gone, though the file still
-    reads as if it were there. Only a start from the disk tells the truth.
+    A failed sync is fatal for the node: the data may be lost even though reads still return it.
+    Only a restart from disk shows what is durable.
     """
 
     def __init__(self, log: RaftLog, on_durable: Callable[[], None], failures: Failures) -> None:
@@ -29,13 +29,13 @@ class GroupCommit:
         self._has_ended = False
 
     def sync(self) -> None:
-        """Begin to sync what was written, now or when the sync that runs is done."""
+        """Start syncing the written data, now or after the running sync."""
         if self._sync is None and self._log.needs_sync and not self._has_ended:
             self._sync = self._log.begin_sync()
             self._sync.add_done_callback(self._synced)
 
     def end(self) -> None:
-        """Begin no sync any more, and wait for none."""
+        """Start no more syncs and stop waiting for the running one."""
         self._has_ended = True
         if self._sync is not None:
             self._sync.cancel()
@@ -59,4 +59,4 @@ class GroupCommit:
         except OSError as error:
             if not is_out_of_space(error):
                 raise
-            log.warning("raft_log_not_tidied", error=str(error))
+            log.warning("raft_log_rotation_failed", error=str(error))

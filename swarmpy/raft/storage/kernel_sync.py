@@ -1,8 +1,8 @@
-"""fdatasync by the kernel's own queue (Linux AIO): beside the loop without a thread.
+"""Asynchronous fdatasync through Linux AIO, without a thread.
 
-A thread has to get the interpreter's lock before it can sync and again after it has, each time
-against a loop that is busy with turns. The kernel needs neither: one call hands it the file,
-and an eventfd wakes the loop.  Source: io_submit(2), linux/aio_abi.h, IOCB_CMD_FDSYNC.
+A thread must acquire the GIL before and after each sync, competing with a busy event loop. With
+AIO, one system call submits the sync and an eventfd wakes the loop.
+Source: io_submit(2), linux/aio_abi.h, IOCB_CMD_FDSYNC.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _EVENT: Final = struct.Struct("=QQqq")
 _FDSYNC: Final = 3
 _TELL_EVENTFD: Final = 1
 _PLACES: Final = 16
-"""Syncs at once; the log needs one, a snapshot another."""
+"""Maximum concurrent syncs. The log needs one and a snapshot another."""
 
 
 class KernelSync:
-    """One event loop's queue. It is given back with the last reference to it."""
+    """The AIO context of one event loop, released when it is garbage collected."""
 
     def __init__(self, context: ctypes.c_ulong) -> None:
         self._context = context
@@ -33,7 +33,7 @@ class KernelSync:
         self._eventfd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._iocb = ctypes.create_string_buffer(_IOCB.size)
         self._pointers = (ctypes.c_void_p * 1)(ctypes.addressof(self._iocb))
-        """What the kernel is told, and where it is. It has copied it when the call returns."""
+        """The request and a pointer to it. The kernel copies them before io_submit returns."""
         self._events = ctypes.create_string_buffer(_EVENT.size * _PLACES)
         self._waiting: dict[int, asyncio.Future[None]] = {}
         self._number = 0
@@ -42,7 +42,7 @@ class KernelSync:
 
     @classmethod
     def open(cls) -> Self | None:
-        """Return a queue for the running loop; None where the kernel has none for us."""
+        """Return a queue for the running loop, or None if AIO is unavailable."""
         context = ctypes.c_ulong(0)
         try:
             syscall("io_setup", _PLACES, ctypes.byref(context))
@@ -51,10 +51,10 @@ class KernelSync:
         return cls(context)
 
     def fdatasync(self, descriptor: int) -> asyncio.Future[None] | None:
-        """Return a future that is done when what was written to the file is durable.
+        """Return a future that resolves when the file's data is durable, or fails with OSError.
 
-        It fails with the OSError of the sync. None when this file cannot be synced this way,
-        or too many are: nothing has been begun then. The descriptor may be closed meanwhile.
+        Returns None, without starting a sync, if the file does not support AIO or the queue is
+        full. The descriptor may be closed while the sync runs.
         """
         self._number += 1
         flags, eventfd = _TELL_EVENTFD, self._eventfd
@@ -72,7 +72,7 @@ class KernelSync:
         return durable
 
     def _done(self) -> None:
-        """Tell whoever waits; called by the loop."""
+        """Resolve the futures of completed syncs. Called by the event loop."""
         try:
             os.read(self._eventfd, 8)
         except BlockingIOError:

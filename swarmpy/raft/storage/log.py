@@ -1,4 +1,4 @@
-"""The log: entries in memory, each of them on its way to disk, and what is durable of it."""
+"""The Raft log: entries in memory, backed by the write-ahead log on disk."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from swarmpy.raft.storage.commands import (
 from swarmpy.raft.storage.segments import Segments
 
 FIRST: Entry = (NO_OP_COMMAND, 1, 0)
-"""Every log begins with this entry; it is on nobody's disk."""
+"""The implicit first entry of every log. It is never written to disk."""
 
 
 class RaftLog:
-    """Entries first_index..last_index; there is always at least one.
+    """Holds the entries first_index..last_index, and always at least one.
 
-    `durable_index` is the highest entry that would survive a crash now: nothing above it may
-    be acknowledged to anybody. `members` is the newest membership, committed or not, which came
-    with the entry `members_index`.
+    `durable_index` is the highest entry that would survive a crash, and nothing above it may be
+    acknowledged. `members` is the latest membership, committed or not, set by the entry
+    `members_index`.
     """
 
     def __init__(self, segments: Segments) -> None:
@@ -34,12 +34,12 @@ class RaftLog:
         self.term = 0
         self.voted_for: str | None = None
         self.log_id = 0
-        """Made by chance when the log began, and kept as long as it lasts."""
+        """A random id that is assigned when the log is created and never changes."""
         self.durable_index = 1
         self.needs_sync = False
-        """Something was written since the last sync began."""
+        """Whether anything was written since the last sync started."""
         self.added_bytes = 0
-        """Of all commands that it was given, or has read back."""
+        """Total size of all commands that were appended or recovered."""
         self._segments = segments
         self._written_index = 1
         self._syncing_index = 1
@@ -47,20 +47,20 @@ class RaftLog:
         self._configurations: list[tuple[int, Members]] = []
         self._take_stock()
 
-    # --- start
+    # --- recovery
 
     def recover(self, reaches: int = 0) -> None:
-        """Read everything back; a snapshot says that there was a file of number `reaches`.
+        """Replay the log from disk. `min_segment` is a segment number that must have existed.
 
         Raises:
-            StorageCorrupt: as `Segments.recover` does, and when there is no such file any more.
+            StorageCorrupt: as in `Segments.recover`, or that segment is missing.
         """
         for record in self._segments.recover():
             self._replay(record)
         if self._segments.newest_number < reaches:
             raise errors.missing_newest(self._segments.directory, reaches)
         self.term = max(self.term, self.last_term)
-        if not self.log_id:  # it is new, or of a version in which logs had none
+        if not self.log_id:  # a new log, or one from a version without log ids
             self.log_id = self._segments.new_log_id()
         if not self._segments.newest_number:
             self._segments.begin(self._ballot())
@@ -87,7 +87,7 @@ class RaftLog:
                 self._restart((NO_OP_COMMAND, record.base.index, record.base.term))
             case None:
                 raise StorageCorrupt(
-                    "the Raft log holds a record that this version does not know",
+                    "the Raft log contains a record type that this version does not support",
                     remedy="run the version of SwarmPy that wrote it, or a newer one",
                 )
 
@@ -99,11 +99,11 @@ class RaftLog:
             raise errors.out_of_order(self._segments.directory, index, self.last_index)
         self._add(entries)
 
-    # --- what it holds
+    # --- queries
 
     @property
     def file_number(self) -> int:
-        """The number of its newest file."""
+        """The number of the newest segment file."""
         return self._segments.newest_number
 
     @property
@@ -111,7 +111,7 @@ class RaftLog:
         return self.entries[-1][2]
 
     def members_at(self, index: int) -> Members:
-        """Return the membership that held at an entry."""
+        """Return the membership that was in effect at an entry."""
         held = self._floor[1]
         for at, members in self._configurations:
             if at <= index:
@@ -119,7 +119,7 @@ class RaftLog:
         return held
 
     def term_at(self, index: int) -> int | None:
-        """Return an entry's term; None when it is not here."""
+        """Return an entry's term, or None if the entry is not in the log."""
         position = index - self.first_index
         return self.entries[position][2] if 0 <= position < len(self.entries) else None
 
@@ -136,50 +136,50 @@ class RaftLog:
             taken.append(entry)
         return taken
 
-    # --- changes, in memory at once and queued for the disk
+    # --- changes: applied in memory immediately and queued for the disk
 
     def append(self, command: bytes, index: int, term: int) -> None:
         self.extend([(command, index, term)])
 
     def extend(self, entries: list[Entry]) -> None:
-        """Append some entries that follow each other."""
+        """Append consecutive entries."""
         assert entries[0][1] == self.last_index + 1, (entries[0][1], self.last_index)
         self._add(entries)
         self._segments.put(*entries)
 
     def cut_from(self, index: int) -> None:
-        """Drop this entry and all after it."""
+        """Remove this entry and all later ones."""
         assert self.first_index < index <= self.last_index
         self._cut(index)
         self._segments.put(RaftRecord(cut_from=index))
 
     def restart_at(self, index: int, term: int, members: Members) -> None:
-        """Drop everything: a durable snapshot holds all entries up to `index`."""
+        """Discard the log and restart it after a durable snapshot at `index`."""
         self._floor = (index, members)
         self._restart((NO_OP_COMMAND, index, term))
         self.durable_index = self._written_index = self._syncing_index = index
         self._segments.put(RaftRecord(base=RaftBase(index=index, term=term)))
 
     def set_ballot(self, term: int, voted_for: str | None) -> None:
-        """Remember term and vote, durably on return. Raises OSError."""
+        """Write the term and vote, and sync before returning. Raises OSError."""
         self.term, self.voted_for = term, voted_for
         self._segments.put(RaftRecord(ballot=self._ballot()))
         self.sync_now()
 
     def take_back_from(self, index: int) -> None:
-        """Drop entries that were appended last and have not been written."""
+        """Remove the newest entries, which must not have been written yet."""
         assert self._written_index < index <= self.last_index
         self._segments.take_back(self.last_index - index + 1)
         self._cut(index)
 
     def rest_on(self, snapshot_index: int, members: Members) -> None:
-        """Take the membership at a durable snapshot from it, not from the entries before."""
+        """Use a durable snapshot's membership instead of the membership entries that it covers."""
         self._floor = (snapshot_index, members)
         self._configurations = [c for c in self._configurations if c[0] > snapshot_index]
         self._take_stock()
 
     def forget_below(self, index: int) -> None:
-        """Drop entries below `index` from memory; a snapshot must hold it."""
+        """Drop entries below `index` from memory. A snapshot must cover them."""
         assert self.first_index <= index <= self._floor[0]
         del self.entries[: index - self.first_index]
         self._take_stock()
@@ -192,7 +192,7 @@ class RaftLog:
         return self._segments.has_waiting
 
     def write_out(self) -> bool:
-        """Write what is queued; False when there was nothing. Raises OSError."""
+        """Write the queued records. Returns False if there were none. Raises OSError."""
         if not self._segments.has_waiting:
             return False
         self._segments.write_out(self._ballot())
@@ -201,27 +201,25 @@ class RaftLog:
         return True
 
     def sync_now(self) -> None:
-        """Make everything durable while the loop waits. Raises OSError."""
+        """Write and sync everything, blocking the event loop. Raises OSError."""
         self.write_out()
         self._segments.sync_now()
         self.needs_sync = False
         self.durable_index = self.last_index
 
     def begin_sync(self) -> asyncio.Future[None]:
-        """Begin to make durable what is written; `synced` follows when the future is done. One at
-        a time.
-        """
+        """Start a sync, one at a time. Call `synced` when the future resolves."""
         self._syncing_index = self._written_index
         self.needs_sync = False
         return self._segments.begin_sync()
 
     def synced(self) -> None:
-        """Take note that the sync that was begun last is done."""
+        """Record that the last sync has completed."""
         self._segments.synced()
         self.durable_index = max(self.durable_index, self._syncing_index)
 
     def tidy(self) -> None:
-        """Begin a new file if it is time, and remove needless ones. No sync may be under way."""
+        """Start a new segment if due and remove obsolete ones. No sync may be in progress."""
         if self._segments.is_full:
             self._segments.begin(self._ballot())
         self._segments.remove_below(self.first_index)
@@ -229,13 +227,13 @@ class RaftLog:
     def close(self) -> None:
         self._segments.close()
 
-    # --- inside
+    # --- internals
 
     def _ballot(self) -> RaftBallot:
         return RaftBallot(term=self.term, voted_for=self.voted_for or "", log_id=self.log_id)
 
     def _take_stock(self) -> None:
-        """Note what is asked a hundred times for each change."""
+        """Cache values that are read many times per change."""
         self.first_index: int = self.entries[0][1]
         self.last_index: int = self.entries[-1][1]
         newest = self._configurations[-1] if self._configurations else self._floor

@@ -1,4 +1,4 @@
-"""Reads one file of the log back, of this format version or of the one before."""
+"""Reads one log segment in any supported format version."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from swarmpy.raft.storage.sealing import Sealing
 
 @dataclass(frozen=True, slots=True)
 class LogFile:
-    """What a file holds up to `end`; what is behind that is a torn tail."""
+    """The records of a segment up to `end`. Anything after that is a torn tail."""
 
     records: list[RaftRecord]
     end: int
     is_old: bool
     previous_bytes: int | None = None
-    """The size of the file before, as this one knows it."""
+    """The size of the previous segment, as recorded in this segment's header."""
 
 
 def read_log_file(
     data: bytes, path: Path, sealing: Sealing, before: LogFile | None, *, is_last: bool
 ) -> LogFile:
-    """Return what a file holds; `before` is what the one before held.
+    """Parse a segment. `before` is the previous segment.
 
     Raises:
-        StorageCorrupt: it is damaged where it was synced, or it is not the file that belongs here.
+        StorageCorrupt: synced data is damaged, or the file does not belong at this position.
     """
     header = read_header(data, path, sealing)
     if header is not None:
@@ -53,7 +53,7 @@ def _read(data: bytes, path: Path, header: FileHeader, *, is_last: bool) -> LogF
             raise errors.altered(path, offset)
         records.extend(RaftBatch.FromString(batch).records)
         offset, number = record.end, record.number
-    has_first = number >= 0  # a file appears with its first record
+    has_first = number >= 0  # a segment is created atomically with its first record
     if not has_first or (offset < len(data) and not (is_last and is_torn(data, offset))):
         raise errors.damaged(path, offset)
     return LogFile(records, offset, is_old=False, previous_bytes=header.content.previous_bytes)

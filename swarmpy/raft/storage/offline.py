@@ -1,4 +1,4 @@
-"""A manager's log and snapshots while no manager runs on them: read, continued, or begun."""
+"""Reads, repairs or creates a manager's log and snapshots while the manager is stopped."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from swarmpy.raft.storage.snapshots import SnapshotStore
 
 @dataclass(frozen=True, slots=True)
 class Offline:
-    """One directory. Every call reads the files anew."""
+    """One Raft directory. Every call reads the files again."""
 
     disk: Disk
     directory: Path
@@ -27,12 +27,12 @@ class Offline:
     sealing: Sealing
 
     def read_into(self, machine: StateMachine) -> tuple[int, Members]:
-        """Apply all that is on disk, also what may never have been acknowledged; change nothing.
+        """Apply everything on disk, including uncommitted entries, without modifying any file.
 
-        Return the last term and the members.
+        Returns the last term and the members.
 
         Raises:
-            StorageCorrupt: it cannot be trusted.
+            StorageCorrupt: the data on disk is corrupt.
         """
         log, snapshot = self._open(_ReadOnly(self.disk))
         held_index = 1
@@ -47,7 +47,7 @@ class Offline:
         return term, members
 
     def go_on_alone(self, node_id: str, address: str, entry: bytes) -> None:
-        """As `recovery.go_on_alone`. Raises StorageCorrupt, OSError."""
+        """See `recovery.force_new_cluster`. Raises StorageCorrupt or OSError."""
         log, _ = self._open(self.disk)
         try:
             go_on_alone(log, node_id, address, entry)
@@ -55,7 +55,7 @@ class Offline:
             log.close()
 
     async def begin_with(self, snapshot: Snapshot) -> None:
-        """Make a new log that begins after a snapshot. Raises OSError."""
+        """Initialize the directory with a snapshot, after which the log starts. Raises OSError."""
         store = self._snapshots(self.disk)
         self.disk.make_dir(store.directory)
         await store.save(snapshot, log_number=0)
@@ -73,7 +73,7 @@ class Offline:
 
 
 class _ReadOnly:
-    """A disk on which nothing changes: recovery would cut a torn tail."""
+    """A disk that ignores writes, because recovery would otherwise truncate a torn tail."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -106,7 +106,7 @@ class _Nowhere:
         pass
 
     def sync(self) -> asyncio.Future[None]:
-        raise AssertionError("nothing is written here beside the loop")
+        raise AssertionError("a read-only disk does not support background syncs")
 
     def sync_now(self) -> None:
         pass

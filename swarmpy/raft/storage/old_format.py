@@ -1,11 +1,11 @@
-"""Reads files of format version 1, which were not sealed. Nothing writes it any more.
+"""Reads the unencrypted format version 1, which is no longer written.
 
     log:       record | record ...
     snapshot:  record(RaftSnapshotHeader) | state
     record:    magic 4 | payload length 4 | crc32 4 | durable bytes 8 | payload
 
-The checksum also covers where the record stands. A tail that no later record proves to have
-been synced is cut, whatever it holds. Golden files in tests/raft/golden hold it fast.
+The checksum also covers the record's offset. A damaged tail is truncated unless a later record
+proves that it had been synced. Golden files in tests/raft/golden pin this format.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class _Record:
 
 
 def read_log(data: bytes) -> tuple[list[RaftRecord], int]:
-    """Return the records up to the first byte that is none, and where that is."""
+    """Return the leading valid records and the offset at which they end."""
     records: list[RaftRecord] = []
     offset = 0
     while (record := _record_at(data, offset)) is not None:
@@ -40,7 +40,7 @@ def read_log(data: bytes) -> tuple[list[RaftRecord], int]:
 
 
 def is_torn(data: bytes, offset: int) -> bool:
-    """Say whether no later record proves that what stood at `offset` had been synced."""
+    """Return True unless a later record proves that the data at `offset` had been synced."""
     position = data.find(MAGIC, offset + 1)
     while position >= 0:
         record = _record_at(data, position)

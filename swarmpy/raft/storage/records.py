@@ -1,19 +1,17 @@
-"""What is written to the log at once, as the payloads of its records.
-
-Records in a file: each with its length, its checksums, and what was durable before it.
+"""The record format of log and snapshot files, and the batching of log writes into records.
 
     magic 3 | kind 1 | length 4 | durable bytes 8 | number 8 | head crc32c 4 | body crc32c 4 | body
 
-The head's checksum also covers where the record stands, so that bytes which were copied from
-elsewhere are no record. The body is sealed: bound to its head, its place and its file, with
-`number` as the nonce (see sealing.py). Heads are plain, so that a torn tail can be told from
-damage without a key:
+The head checksum also covers the record's offset, so bytes copied from elsewhere are not a valid
+record. The body is encrypted with `number` as the nonce, and authenticated together with its head,
+offset and file (see encryption.py). Heads are not encrypted, so a torn tail can be distinguished
+from corruption without a key:
 
-- "Durable bytes" is the length of the file that was synced when the record was written. A
-  later record that says so proves that what is broken here had been synced: damage.
-- Otherwise the tail is torn where the file ends before the record does, or where a sector of
-  the record was never written and reads as zeros; zeros alone are what was written ahead. A
-  crash does no more than that to what was written and not synced; anything else is damage.
+- "Durable bytes" is the synced length of the file when the record was written. If a later record
+  shows that a broken one had been synced, the file is corrupt.
+- Otherwise the tail is torn if the file ends within the record, or if one of the record's sectors
+  was never written and reads as zeros. A tail of only zeros is preallocated space. A crash can do
+  nothing else to unsynced data, so anything else is corruption.
 """
 
 from __future__ import annotations
@@ -38,16 +36,16 @@ _CRC: Final = struct.Struct("<I")
 _OFFSET: Final = struct.Struct("<Q")
 HEAD_BYTES: Final = _HEAD.size + 2 * _CRC.size
 SECTOR_BYTES: Final = 512
-"""What a disk writes whole or not at all."""
+"""The unit that a disk writes atomically."""
 _UNWRITTEN_BYTES: Final = 16
-"""So many zeros at the edge of a sector are no chance."""
+"""This many zeros at the edge of a sector cannot be a coincidence."""
 
 
 def padding_bytes(end: int) -> int:
-    """Return by how much a record that would end at `end` of its file is to be longer at least.
+    """Return the minimum padding for a record that would end at file offset `end`.
 
-    What is written next begins there. Were fewer than _UNWRITTEN_BYTES of either in one sector,
-    nobody could tell whether a crash left that sector unwritten.
+    The next record starts there. If either had fewer than _UNWRITTEN_BYTES in a sector, recovery
+    could not detect whether a crash left that sector unwritten.
     """
     over = end % SECTOR_BYTES
     if 0 < over < _UNWRITTEN_BYTES:
@@ -59,16 +57,16 @@ def padding_bytes(end: int) -> int:
 
 class Kind(IntEnum):
     BATCH = 1
-    """Of the log."""
+    """A batch of log records."""
     CHUNK = 2
-    """Of a snapshot's state."""
+    """A chunk of a snapshot's state."""
     END = 3
-    """Of a snapshot: nothing may follow."""
+    """The last record of a snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A record whose head is sound; its body may be missing or broken."""
+    """A record with a valid head. Its body may be missing or damaged."""
 
     kind: int
     number: int
@@ -86,7 +84,7 @@ class Record:
 def frame(
     seal: FileSeal, kind: Kind, number: int, payload: bytes, offset: int, durable_bytes: int = 0
 ) -> bytes:
-    """Return the bytes of a record that will stand at `offset` of its file."""
+    """Encrypt and encode a record that will be written at `offset`."""
     assert len(payload) <= PAYLOAD_MAX_BYTES, len(payload)
     head = _HEAD.pack(MAGIC, kind, len(payload) + TAG_BYTES, durable_bytes, number)
     place = head + _OFFSET.pack(offset)
@@ -96,7 +94,7 @@ def frame(
 
 
 def record_at(data: bytes, offset: int) -> Record | None:
-    """Return what stands at an offset; None when there is no whole and sound head."""
+    """Return the record at `offset`, or None if there is no complete and valid head."""
     if offset + HEAD_BYTES > len(data) or not data.startswith(MAGIC, offset):
         return None
     place = data[offset : offset + _HEAD.size] + _OFFSET.pack(offset)
@@ -110,21 +108,21 @@ def record_at(data: bytes, offset: int) -> Record | None:
 
 
 def is_whole(data: bytes, record: Record) -> bool:
-    """Say whether the body is there and as it was written."""
+    """Return whether the record's body is complete and matches its checksum."""
     if record.end > len(data):
         return False
     return bool(record.body_crc == google_crc32c.value(data[record.start : record.end]))
 
 
 def opened(data: bytes, record: Record, seal: FileSeal) -> bytes | None:
-    """Return a whole record's payload; None when it was not sealed for this place."""
+    """Decrypt an intact record's payload. Returns None if authentication fails."""
     head = data[record.offset : record.offset + _HEAD.size]
     place = head + _OFFSET.pack(record.offset)
     return seal.open(record.number, place, data[record.start : record.end])
 
 
 def whole_records(data: bytes, offset: int) -> Iterator[Record]:
-    """Yield the records from an offset on, up to the first that is not whole."""
+    """Yield the records from `offset` up to the first one that is not intact."""
     record = record_at(data, offset)
     while record is not None and is_whole(data, record):
         yield record
@@ -132,7 +130,7 @@ def whole_records(data: bytes, offset: int) -> Iterator[Record]:
 
 
 def is_torn(data: bytes, offset: int) -> bool:
-    """Say whether a crash explains that no whole record stands at `offset`."""
+    """Return whether a crash can explain the lack of an intact record at `offset`."""
     if was_durable(data, offset):
         return False
     record = record_at(data, offset)
@@ -141,7 +139,7 @@ def is_torn(data: bytes, offset: int) -> bool:
 
 
 def was_durable(data: bytes, offset: int) -> bool:
-    """Say whether a record after `offset` proves that what stood there had been synced."""
+    """Return whether a later record proves that the data at `offset` had been synced."""
     position = data.find(MAGIC, offset + 1)
     while position >= 0:
         record = record_at(data, position)
@@ -152,7 +150,7 @@ def was_durable(data: bytes, offset: int) -> bool:
 
 
 def _has_unwritten_sector(data: bytes, start: int, end: int) -> bool:
-    """Say so of the sectors between; what else they hold was written no sooner."""
+    """Return whether a sector in the range is zero from `start` (or its beginning) to its end."""
     while start < end:
         stop = min(start - start % SECTOR_BYTES + SECTOR_BYTES, len(data))
         if stop - start >= _UNWRITTEN_BYTES and not data[start:stop].strip(b"\0"):
@@ -162,16 +160,16 @@ def _has_unwritten_sector(data: bytes, start: int, end: int) -> bool:
 
 
 Written: TypeAlias = Entry | RaftRecord
-"""Entries are most of it: those that follow each other become one record."""
+"""An item queued for the log. Most are entries; consecutive ones are encoded as one run."""
 
 _BATCH_BYTES: Final = 1 << 20
-"""More than this in commands is written as several records."""
+"""Commands beyond this size are split across several records."""
 _FIELD_BYTES: Final = 2
-"""What a short field takes beside its content."""
+"""The protobuf overhead of a short field."""
 
 
 def batches(written: list[Written]) -> Iterator[RaftBatch]:
-    """Yield what is written in batches that one record of a file can hold each."""
+    """Split queued items into batches that each fit into one record."""
     start = size = 0
     for end, one in enumerate(written, 1):
         if isinstance(one, tuple) and (size := size + len(one[0])) >= _BATCH_BYTES:
@@ -192,7 +190,7 @@ def _batch(written: Iterable[Any]) -> RaftBatch:
 
 
 def payload(batch: RaftBatch, offset: int) -> bytes:
-    """Return a batch that is to stand at an offset of its file, padded if need be."""
+    """Serialize a batch that will be written at `offset`, with padding if needed."""
     data = batch.SerializeToString()
     missing = padding_bytes(offset + HEAD_BYTES + len(data) + TAG_BYTES)
     if missing:
@@ -201,7 +199,7 @@ def payload(batch: RaftBatch, offset: int) -> bytes:
 
 
 def needed_for(record: RaftRecord) -> int:
-    """Return the last entry that a record is needed for; 0 for one that each file begins with."""
+    """Return the highest log index that depends on a record, or 0 if none does."""
     if record.HasField("run"):
         return record.run.first_index + len(record.run.commands) - 1
     return record.entry.index or record.base.index

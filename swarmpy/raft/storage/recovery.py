@@ -1,4 +1,4 @@
-"""Puts log and snapshot together at start, and says so when they do not fit."""
+"""Recovers the log and snapshot at startup, bootstraps a new log, and forces a new cluster."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from swarmpy.raft.storage.snapshots import SnapshotStore
 
 
 def recover(log: RaftLog, store: SnapshotStore, keep: int) -> Snapshot | None:
-    """Read both back; return the snapshot that the state machine is to start from.
+    """Load the log and the snapshot. Return the snapshot to restore the state machine from.
 
-    A crash may come between a snapshot from the leader and the log's new beginning: then
-    the log ends before the snapshot or differs at its entry, and begins anew after it.
+    A crash can occur after a leader's snapshot is saved but before the log is reset. The log then
+    ends before the snapshot or conflicts with it, and is restarted after it.
 
     Raises:
-        StorageCorrupt: one of them is damaged or not of this manager, the log begins after
-            everything the snapshot holds, or files are missing that there were.
+        StorageCorrupt: a file is damaged, missing or from another manager, or there is a gap
+            between the snapshot and the log.
     """
     snapshot = store.recover()
     log.recover(reaches=store.log_number)
@@ -41,9 +41,9 @@ def recover(log: RaftLog, store: SnapshotStore, keep: int) -> Snapshot | None:
 
 
 def bootstrap(log: RaftLog, addresses: Mapping[str, str]) -> None:
-    """Make these the first members, unless the log has begun already. Raises OSError.
+    """Append the initial membership if the log is empty. Raises OSError.
 
-    Each of several writes the same entry, so nobody's log id is in it.
+    All initial members must write an identical entry, so it contains no log ids.
     """
     if log.last_index == 1 and log.term == 0:
         members = {node_id: Voter(address) for node_id, address in addresses.items()}
@@ -52,14 +52,13 @@ def bootstrap(log: RaftLog, addresses: Mapping[str, str]) -> None:
 
 
 def go_on_alone(log: RaftLog, node_id: str, address: str, entry: bytes) -> None:
-    """Make this the only member, when most of the others are lost for good, and append a
-    transaction of the state machine behind that. Offline: nobody may be using the log.
+    """Make this node the only member after a permanent loss of quorum, then append `entry`.
 
-    Everything in the log is kept, also what was never acknowledged. Whoever comes back with the
-    old members has an older term and is no member: two logs never become one.
+    The log must not be in use. All entries are kept, including uncommitted ones. A former member
+    that returns has an older term and is not in the membership, so the two logs never merge.
 
     Raises:
-        OSError: the disk fails; a log without the new membership is as it was.
+        OSError: the disk failed. A log without the new membership is unchanged.
     """
     term = log.term + 1
     log.set_ballot(term, None)

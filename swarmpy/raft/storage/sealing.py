@@ -1,10 +1,10 @@
-"""Encrypts what a manager writes, so that a stolen disk tells nothing.
+"""Encryption at rest for log and snapshot files (AES-256-GCM).
 
-Each file has a key of its own, HKDF-SHA256 of the data key and the file's random salt, and is
-written from beginning to end by one process that counts what it seals in it. The count is the
-nonce. It never goes back, not even when a write fails and another takes its place; and nobody
-opens a file to append to it once more: a manager that starts cuts a torn tail and goes on in a
-new file, with another salt. So no nonce is used twice under one key.
+Each file has its own key, derived with HKDF-SHA256 from the data key and the file's random salt.
+One process writes the whole file and uses a record counter as the nonce. The counter never goes
+back, even when a failed write is retried, and a file is never reopened for appending: after a
+restart, the manager truncates any torn tail and starts a new file with a new salt. No nonce is
+therefore used twice with one key.
 """
 
 from __future__ import annotations
@@ -23,24 +23,24 @@ from swarmpy.security.data_keys import KEY_BYTES, DataKeys
 
 SALT_BYTES: Final = 16
 TAG_BYTES: Final = 16
-"""A sealed text is so much longer than the plain one."""
+"""The size of the authentication tag that encryption adds."""
 _INFO: Final = b"swarmpy raft file, version 2"
 _NONCE: Final = struct.Struct(">4sQ")
 
 
 @dataclass(slots=True)
 class Sealing:
-    """What log and snapshots are sealed with; `keys` may be replaced at any time."""
+    """Encryption settings for the log and snapshots. `keys` may be replaced at any time."""
 
     cluster_id: str
-    """Files of another swarm are refused."""
+    """Files of another swarm are rejected."""
     keys: DataKeys
     rng: random.Random
-    """Salts come from it: in production a `random.SystemRandom`."""
+    """The source of salts. In production it is a `random.SystemRandom`."""
 
 
 class FileSeal:
-    """Seals and opens the parts of one file. No number may be sealed twice."""
+    """Encrypts and decrypts the records of one file. A record number must never be reused."""
 
     def __init__(self, data_key: bytes, salt: bytes) -> None:
         kdf = HKDF(algorithm=SHA256(), length=KEY_BYTES, salt=salt, info=_INFO)
@@ -48,16 +48,16 @@ class FileSeal:
         self._header = b""
 
     def mark(self, header: bytes) -> bytes:
-        """Return the tag of the file's header, which everything that is sealed is bound to."""
+        """Return the file header's tag, and bind all later records to this header."""
         self._header = header
         return self._aead.encrypt(_NONCE.pack(b"head", 0), b"", header)
 
     def seal(self, number: int, place: bytes, plain: bytes) -> bytes:
-        """Encrypt a part, bound to the file and to the place where it stands."""
+        """Encrypt a record, bound to the file and to its position in it."""
         return self._aead.encrypt(_NONCE.pack(b"part", number), plain, self._header + place)
 
     def open(self, number: int, place: bytes, sealed: bytes) -> bytes | None:
-        """Return the plain part; None when it was not sealed here, so or by this key."""
+        """Decrypt a record. Returns None if the key, the position or the content is wrong."""
         try:
             return self._aead.decrypt(_NONCE.pack(b"part", number), sealed, self._header + place)
         except InvalidTag:

@@ -1,14 +1,14 @@
-"""The files the log is written to: one grows, older ones wait to be removed whole.
+"""The segment files of the write-ahead log. Only the newest grows; older ones are removed whole.
 
     log-0000000001  log-0000000002  log-0000000003   <- records are appended here
     `--- synced, never written again ----'
 
-    header | batch(ballot) | batch | batch ...          what is written at once is one record
+    header | batch(hard state) | batch | batch ...      one batch per write
 
-Only the last file may end in a torn record, or in zeros that were written ahead. Each file
-begins with the ballot, so that any older one can go without forgetting a vote, and with the size
-of the one before, so that none can lose its end. It appears whole up to there. Every start goes
-on in a new file, made when there is something to write: sealing.py says why.
+Only the last segment may end in a torn record or in preallocated zeros. Each segment starts with
+the hard state, so that older ones can be removed without losing a vote, and with the previous
+segment's size, so that truncation is detected. That prefix is created atomically. The first write
+after a restart starts a new segment; encryption.py explains why.
 """
 
 from __future__ import annotations
@@ -42,22 +42,22 @@ class _Segment:
     path: Path
     size: int
     last_index: int = 0
-    """The highest entry that was ever written to it, or that a log in it begins after."""
+    """The highest entry index or log base that was ever written to it."""
 
 
 @dataclass(slots=True)
 class _Open:
-    """The file that grows."""
+    """The segment that is open for appending."""
 
     file: AppendFile
     header: FileHeader
     durable_bytes: int
     next_number: int
-    """Counts what was sealed, also what could not be written."""
+    """The next nonce. It also advances for records whose write failed."""
 
 
 class Segments:
-    """`recover` first. OSError goes through; a failed write leaves everything as it was."""
+    """The write-ahead log. Call `recover` first. A failed write raises and changes nothing."""
 
     def __init__(
         self,
@@ -74,17 +74,17 @@ class Segments:
         self._ahead_bytes = ahead_bytes
         self._segments: list[_Segment] = []
         self._waiting: list[Written] = []
-        """What is not in the file yet."""
+        """Items that have not been written yet."""
         self._open: _Open | None = None
         self._syncing_bytes = 0
 
-    # --- start
+    # --- recovery
 
     def recover(self) -> Iterator[RaftRecord]:
-        """Yield every record in order and cut a torn tail; what was yielded is durable.
+        """Yield every record in order and truncate a torn tail. The records end up durable.
 
         Raises:
-            StorageCorrupt: a file is damaged where it was synced, missing, or of others.
+            StorageCorrupt: a file is missing, foreign, or damaged in its synced part.
         """
         self._disk.make_dir(self.directory)
         names = [n for n in self._disk.list_dir(self.directory) if _NAME.fullmatch(n)]
@@ -116,7 +116,7 @@ class Segments:
     def _cut(self, path: Path, data: bytes, end: int) -> None:
         torn = data[end:].rstrip(b"\0")
         if torn:
-            log.warning("raft_log_tail_cut", path=str(path), bytes=len(torn))
+            log.warning("raft_log_tail_truncated", path=str(path), bytes=len(torn))
         if end < len(data):
             self._disk.truncate(path, end)
 
@@ -127,29 +127,29 @@ class Segments:
             yield record
 
     def new_log_id(self) -> int:
-        """Return 64 bits of chance, never 0."""
+        """Return a random nonzero 64-bit log id."""
         return self._sealing.rng.getrandbits(64) | 1
 
     # --- writing
 
     def put(self, *written: Written) -> None:
-        """Queue entries, or a record of something else, for the next `write_out`."""
+        """Queue entries or another record for the next `write_out`."""
         self._waiting += written
 
     def take_back(self, count: int) -> None:
-        """Forget the last `count` records that were queued and not written."""
+        """Discard the last `count` queued items."""
         assert 0 < count <= len(self._waiting)
         del self._waiting[-count:]
 
     @property
     def has_waiting(self) -> bool:
-        """Something is queued."""
+        """Whether any items are queued."""
         return bool(self._waiting)
 
     def write_out(self, ballot: RaftBallot) -> None:
-        """Write what is queued, which must be something, with one append.
+        """Write the queued items, of which there must be at least one, in a single append.
 
-        The first after a start begins a file with `ballot`.
+        The first write after a restart starts a new segment with `hard_state`.
         """
         if self._open is None:
             self.begin(ballot)
@@ -173,15 +173,13 @@ class Segments:
         return b"".join(pieces)
 
     def begin_sync(self) -> asyncio.Future[None]:
-        """Begin to make durable what is written; `synced` follows when the future is done. One at
-        a time.
-        """
+        """Start a sync, one at a time. Call `synced` when the future resolves."""
         file, segment = self._current()
         self._syncing_bytes = segment.size
         return file.file.sync()
 
     def synced(self) -> None:
-        """Take note that the sync that was begun last is done."""
+        """Record that the last sync has completed."""
         file, _ = self._current()
         file.durable_bytes = max(file.durable_bytes, self._syncing_bytes)
 
@@ -193,9 +191,7 @@ class Segments:
 
     @property
     def is_full(self) -> bool:
-        """It is time to `begin` a new file: this one is large, or there is a newer data key than
-        its own.
-        """
+        """Whether to start a new segment, because this one is large or uses an old data key."""
         if self._open is None or self._waiting:
             return False
         if self._segments[-1].size >= self._segment_bytes:
@@ -203,7 +199,7 @@ class Segments:
         return self._open.header.content.data_key_id != self._sealing.keys.newest_id
 
     def begin(self, ballot: RaftBallot) -> None:
-        """Begin a new file; the old one is synced for the last time. No sync may be under way."""
+        """Sync the current segment and start a new one. No sync may be in progress."""
         self._finish()
         number = self.newest_number + 1
         previous_bytes = self._segments[-1].size if self._segments else 0
@@ -218,8 +214,8 @@ class Segments:
         self._open = _Open(file, header, durable_bytes=len(data), next_number=1)
 
     def _finish(self) -> None:
-        """Let the file that grows end where its last record does. Should there be no room for a
-        new one, it goes on growing.
+        """Trim the open segment's preallocated zeros. It stays writable in case there is no space
+        for a new one.
         """
         if self._open is not None:
             file, segment = self._current()

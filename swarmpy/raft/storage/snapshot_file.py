@@ -1,9 +1,9 @@
-"""A snapshot as a file: its state sealed in chunks, one after the other, and what it is behind.
+"""The snapshot file format: the state in encrypted chunks, followed by the snapshot's metadata.
 
     header | CHUNK 0 | CHUNK 1 | ... | END(RaftSnapshotHeader)
 
-Each chunk is bound to its number and place, and only the last record is an END: a file cut
-short, or one whose chunks were swapped, dropped or repeated, is no snapshot.
+Each chunk is bound to its number and offset, and only the last record is an END. A file that is
+truncated, or whose chunks were swapped, dropped or repeated, is therefore rejected.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Snapshot:
     term: int
     members: Members
     state: Iterable[bytes]
-    """Its bytes in pieces; may be readable only once."""
+    """The serialized state in pieces. It may be iterable only once."""
 
     @staticmethod
     def of(header: RaftSnapshotHeader, state: Iterable[bytes]) -> Snapshot:
@@ -40,12 +40,12 @@ class Snapshot:
 
 
 class SnapshotFileWriter:
-    """Makes the bytes of a snapshot's file, piece by piece; their order is that of the calls."""
+    """Encodes a snapshot file. The returned bytes must be written in call order."""
 
     def __init__(self, sealing: Sealing, name: str, log_number: int) -> None:
         header = make_header(sealing, name, log_number=log_number)
         self.head = header.data
-        """What the file begins with."""
+        """The file header."""
         self._seal = header.seal
         self._offset = len(header.data)
         self._number = 0
@@ -77,7 +77,7 @@ class SnapshotFileWriter:
 
 
 class StoredSnapshot:
-    """A snapshot read from its file; chunks are opened when they are asked for."""
+    """A snapshot read from its file. Chunks are decrypted on demand."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class StoredSnapshot:
     ) -> None:
         self.header = header
         self.log_number = log_number
-        """There was a log file of this number when it was begun."""
+        """The number of the newest log segment when the snapshot was started."""
         self._starts = starts
         self._chunk = chunk
 
@@ -107,10 +107,10 @@ class StoredSnapshot:
 
 
 def read_snapshot(data: bytes, path: Path, sealing: Sealing) -> StoredSnapshot | None:
-    """Return what a file holds; None when it was never finished, or its plain part is damaged.
+    """Parse a snapshot file. Returns None if it is unfinished or fails a checksum.
 
     Raises:
-        StorageCorrupt: it was altered, or this manager may not read it here.
+        StorageCorrupt: it was altered, or has the wrong version, swarm, name or key.
     """
     header = read_header(data, path, sealing)
     if header is None:
@@ -156,7 +156,7 @@ def _read_old(data: bytes) -> StoredSnapshot | None:
 
 
 def checked(stored: StoredSnapshot, path: Path) -> Snapshot:
-    """Return the whole snapshot. Raises StorageCorrupt when anything of it was altered."""
+    """Decrypt and verify the whole snapshot. Raises StorageCorrupt if it was altered."""
     state = list(stored.state())
     if crc_of(state) != stored.header.state_crc32c:
         raise errors.altered(path, 0)

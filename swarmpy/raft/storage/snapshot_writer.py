@@ -1,6 +1,6 @@
-"""Writes snapshots beside the turns: the member's own, and those a leader sends.
+"""Writes snapshots in the background: the member's own and those received from a leader.
 
-Taking one is a cheap cut of the state; its bytes are made, sealed and written in pieces.
+Capturing the state is cheap. It is then serialized, encrypted and written in chunks.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = structlog.get_logger()
 
 
 class SnapshotWriter:
-    """One at a time; a snapshot from the leader goes first."""
+    """Writes one snapshot at a time. A snapshot from the leader has priority."""
 
     def __init__(
         self,
@@ -40,12 +40,12 @@ class SnapshotWriter:
         self._own_is_due = False
         self._received: tuple[str, Snapshot] | None = None
         self._tried_index = store.index
-        """Where the last own snapshot was taken, written or not."""
+        """The index of the last attempted local snapshot, whether or not it was written."""
         self._tried_bytes = 0
-        """How much the log had been given by then."""
+        """The log's `added_bytes` at that time."""
 
     def take_if_due(self) -> None:
-        """Let `run` take a snapshot when enough was applied since the last."""
+        """Schedule a snapshot if enough was applied since the last one."""
         applied, added_bytes = self._member.core.applied_index, self._member.log.added_bytes
         entries = applied - max(self._tried_index, self._store.index)
         are_large = added_bytes - self._tried_bytes >= self._settings.snapshot_log_bytes
@@ -56,12 +56,12 @@ class SnapshotWriter:
             self._work.set()
 
     def received(self, leader: str, snapshot: Snapshot) -> None:
-        """Write and then install what a leader has sent."""
+        """Schedule a leader's snapshot to be written and then installed."""
         self._received = (leader, snapshot)
         self._work.set()
 
     async def run(self) -> None:
-        """Write until cancelled. A full disk costs a snapshot, nothing else; OSError goes on."""
+        """Run until cancelled. A full disk skips a snapshot; any other OSError propagates."""
         while True:
             await self._work.wait()
             self._work.clear()

@@ -1,9 +1,9 @@
-"""The whole state at one entry, in a file that is valid only when it is complete.
+"""The snapshot directory. A snapshot file is valid only once it is complete.
 
     snapshot-00000000000000010000
 
-The one before is removed only when the new one is durable. The file is sealed for this manager
-alone; what travels to a follower is the state itself, which the receiver seals for itself.
+The previous snapshot is removed only after the new one is durable. Files are encrypted with this
+manager's own key. A follower receives the plain state and encrypts it with its key.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ class SnapshotStore:
         self.index = 0
         """The last entry in the newest snapshot; 0 without one."""
         self.log_number = 0
-        """The newest log file when it was begun; 0 without one."""
+        """The newest log segment when that snapshot was started; 0 without one."""
         self.unfinished: Path | None = None
         """A file that `recover` found incomplete or damaged."""
 
     def recover(self) -> Snapshot | None:
-        """Return the newest valid snapshot, durable by now; one that was never finished is none.
+        """Sync and return the newest valid snapshot, skipping unfinished ones.
 
         Raises:
-            StorageCorrupt: one was altered, or is not of this manager.
+            StorageCorrupt: a snapshot was altered or belongs to another manager.
         """
         self._disk.make_dir(self.directory)
         for name in reversed(self._names()):
@@ -69,17 +69,17 @@ class SnapshotStore:
             snapshot = checked(stored, path)
             if name != _name(snapshot.index):
                 raise errors.renamed(path, _name(snapshot.index))
-            make_durable(self._disk, path)  # the log is cut for its sake
+            make_durable(self._disk, path)  # the log will be compacted up to it
             self._newest, self.index = name, snapshot.index
             self.log_number = stored.log_number
             return snapshot
         return None
 
     async def save(self, snapshot: Snapshot, log_number: int) -> int:
-        """Write a snapshot, durable on return, and return its size; then older files go.
+        """Write a snapshot durably, remove the older ones, and return its size.
 
-        Read, sealed and written in pieces, so that the loop runs on. Raises OSError; a full
-        disk keeps nothing.
+        It is processed in chunks so that the event loop keeps running. Raises OSError; if the disk
+        is full, the partial file is removed.
         """
         name = _name(snapshot.index)
         path = self.directory / name
@@ -132,7 +132,7 @@ def _name(index: int) -> str:
 
 
 def _in_chunks(pieces: Iterable[bytes], chunk_bytes: int) -> Iterator[bytes]:
-    """Yield the pieces joined and cut to one size; b"" where the caller may take a breath."""
+    """Regroup pieces into fixed-size chunks. Yields b"" where the caller can yield the loop."""
     gathered: list[bytes] = []
     room = chunk_bytes
     for piece in pieces:

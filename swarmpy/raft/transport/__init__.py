@@ -1,0 +1,1 @@
+"""The Raft transport: frame encoding and TLS links between managers."""

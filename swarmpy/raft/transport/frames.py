@@ -1,4 +1,4 @@
-"""What managers say to each other, as bytes: made here, and looked over before it is believed."""
+"""Encodes Raft frames, and parses and validates received ones."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from swarmpy.raft.storage.commands import MEMBERSHIP, Entry, members_in, numbere
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """A frame that can be believed, what it is, and the append in it."""
+    """A validated frame, its kind, and the decoded append if it is one."""
 
     frame: RaftFrame
     kind: str
@@ -21,7 +21,7 @@ class Heard:
 
 
 def parse(data: bytes) -> Heard | None:
-    """Return what a frame says; None when it is garbage, which is to be dropped."""
+    """Parse a frame. Returns None if it is malformed and must be dropped."""
     try:
         frame = RaftFrame.FromString(data)
         kind = frame.WhichOneof("body")
@@ -39,7 +39,7 @@ def ping(term: int) -> bytes:
 
 def encode_append(term: int, append: Append) -> bytes:
     frame = RaftFrame(term=term)
-    body = frame.append  # filled in place: a third of the time of making its parts first
+    body = frame.append  # filling in place is three times faster than building the parts
     body.prev_index, body.prev_term = append.prev_index, append.prev_term
     body.commit_index = append.commit_index
     write_runs(append.entries, body.runs.add)
@@ -47,11 +47,11 @@ def encode_append(term: int, append: Append) -> bytes:
 
 
 class _Unsound(Exception):
-    """No leader sends this."""
+    """The append could not have come from a correct leader."""
 
 
 def _append_in(frame: RaftFrame) -> Append:
-    """Return the append, whose entries follow each other and can be read."""
+    """Decode an append and check that its entries are consecutive and well-formed."""
     body = frame.append
     index, term, last_term = body.prev_index, body.prev_term, frame.term
     if not index:

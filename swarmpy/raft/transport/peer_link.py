@@ -1,4 +1,4 @@
-"""One connection to another manager: whole frames in order, and never a queue without end."""
+"""One connection to another manager: ordered, length-prefixed frames with a bounded queue."""
 
 from __future__ import annotations
 
@@ -11,30 +11,29 @@ from swarmpy.errors import InvalidInput
 
 LENGTH: Final = struct.Struct(">I")
 FRAME_MAX_BYTES: Final = 64 << 20
-"""Snapshots travel in pieces, so the largest frame is one proposal and a group before it."""
+"""Snapshots are sent in chunks, so the largest frame is one group plus one proposal."""
 QUEUE_MAX_BYTES: Final = 32 << 20
-"""What may wait to be sent. Raised: a slow peer costs more memory, and a heartbeat behind it
-all comes later."""
+"""Send buffer limit. Higher: a slow peer uses more memory, and heartbeats are delayed longer."""
 
 
 class PeerLink(asyncio.Protocol):
-    """`preferred` links stay when two nodes have dialled each other at once."""
+    """A link to one peer. If both nodes dial at once, the `preferred` link is kept."""
 
     def __init__(self, peer_id: str, transport: asyncio.Transport, *, preferred: bool) -> None:
         self.peer_id = peer_id
         self.preferred = preferred
         self._transport = transport
         self._buffer = bytearray()
-        """The beginning of a frame."""
+        """A partially received frame."""
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def live(self, on_frames: Callable[[str, Sequence[bytes]], None]) -> None:
-        """Tell of all frames, those that arrive together at once, until one end hangs up.
+        """Deliver received frames in batches until the connection closes.
 
         Raises:
-            InvalidInput: a frame is longer than any can be.
-            OSError: the connection broke.
+            InvalidInput: a frame exceeds FRAME_MAX_BYTES.
+            OSError: the connection failed.
         """
         self._on_frames = on_frames
         self._transport.set_protocol(self)
@@ -42,7 +41,7 @@ class PeerLink(asyncio.Protocol):
         await self._ended
 
     def send(self, frame: bytes) -> bool:
-        """Queue a frame; False when the link is over or too much waits already."""
+        """Queue a frame. Returns False if the link is closed or its buffer is full."""
         transport, length = self._transport, len(frame)
         if transport.is_closing() or length > FRAME_MAX_BYTES:
             return False
@@ -52,7 +51,7 @@ class PeerLink(asyncio.Protocol):
         return True
 
     def abort(self) -> None:
-        """End it at once: no frame is told of any more."""
+        """Close the link immediately. No further frames are delivered."""
         self._end(None)
 
     # --- asyncio.Protocol

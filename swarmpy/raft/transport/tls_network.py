@@ -1,8 +1,8 @@
-"""Links between managers over the cluster port: TLS 1.3, both ends with certificates.
+"""Raft links between managers over the cluster port, with mutual TLS 1.3.
 
-The node with the greater id dials, so two nodes do not make two links. A new manager may not
-know the others yet and cannot dial; so when no link comes for a while, the other end dials
-too. Should both succeed at once, the link that the greater id dialled stays.
+The node with the greater id dials, so that a pair of nodes has only one link. A new manager may not
+know its peers yet, so the other node also dials after a delay. If both succeed at once, the link
+dialled by the greater id is kept.
 
 The Raft protocol version is part of the ALPN name. A node listens for every version that it
 supports and dials with the newest first, so a link uses the highest version of both ends.
@@ -34,28 +34,28 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 REDIAL_S: Final = 0.5
-"""Between two attempts to reach a peer. Raised: a manager that returns is found later."""
+"""Interval between dial attempts. Higher: a manager that comes back is reconnected later."""
 PATIENCE_S: Final = 2.0
-"""How long the lesser id waits to be dialled before it dials."""
+"""How long the node with the lesser id waits for a connection before it dials."""
 
 Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
 
 
 class ClusterPort(Protocol):
-    """What is needed of the port that all nodes reach each other by."""
+    """The part of `rpc.cluster_port.ClusterPort` that this module needs."""
 
     def register(self, protocol: str, handler: Handler, /) -> None:
-        """Say who serves a protocol; the connection is closed when the handler returns."""
+        """Register a protocol's handler. The connection is closed when the handler returns."""
 
     async def dial(self, address: str, protocol: str, expected_node_id: str) -> asyncio.Transport:
-        """Connect to a node; what it sends is read from `resume_reading` on. Raises Unavailable."""
+        """Connect to a node, with reading paused until `resume_reading`. Raises Unavailable."""
 
 
 class TlsPeerNetwork:
-    """Implements `seams.PeerNetwork`. `run` in a task of its owner's TaskGroup.
+    """Implements `interfaces.PeerNetwork`. Run `run` in the owner's TaskGroup.
 
-    Until the first `set_peers`, and while it is open to others, every manager of the swarm is
-    let in: a member that is new, or was away, learns from its leader who the others are.
+    Before the first `set_peers`, and while `open_to_others` is set, any manager of the swarm may
+    connect. A new or returning member learns the membership from its leader.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class TlsPeerNetwork:
         self._on_frames: Callable[[str, Sequence[bytes]], None] = lambda _peer, _frames: None
         self._on_link: Callable[[str, bool], None] = lambda _peer, _up: None
 
-    # --- seams.PeerNetwork
+    # --- PeerNetwork
 
     def set_handlers(
         self,
@@ -104,7 +104,7 @@ class TlsPeerNetwork:
         return link is not None and link.send(frame)
 
     async def close(self) -> None:
-        """Let go of everybody; nobody is let in any more."""
+        """Close all links and refuse new ones."""
         self.set_peers({})
 
     # --- dialling
@@ -161,7 +161,7 @@ class TlsPeerNetwork:
     # --- links
 
     async def _serve(self, transport: asyncio.Transport, peer: Peer | None) -> None:
-        """Take a connection that somebody else has dialled."""
+        """Handle an incoming connection."""
         if peer is None or not peer.is_manager or not self._is_wanted(peer.node_id):
             log.warning("raft_peer_refused", peer=peer.node_id if peer else None)
             return
@@ -172,7 +172,7 @@ class TlsPeerNetwork:
         return peer != self._node_id and (is_open or peer in (self._peers or {}))
 
     async def _live(self, link: PeerLink) -> None:
-        """Pass on frames until the link ends."""
+        """Register a link and deliver its frames until it closes."""
         old = self._links.get(link.peer_id)
         if old is not None:
             if old.preferred and not link.preferred:
