@@ -68,8 +68,8 @@ async def ask(action: Probe | Hook, where: Target | None = None) -> str:
         (b"HTTP/1.0 302 Found\r\n\r\n", ""),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "HTTP status 400"),
         (b"HTTP/1.1 503 Busy\r\n\r\n", "HTTP status 503"),
-        (b"220 mail.example.org\r\n\r\n", "its answer is no HTTP"),
-        (b"x" * 100_000, "its answer is no HTTP"),
+        (b"220 mail.example.org\r\n\r\n", "the response is not HTTP"),
+        (b"x" * 100_000, "the response is not HTTP"),
         (b"HTTP/1.1 2", "the connection broke off"),
     ],
 )

@@ -23,7 +23,7 @@ def test_a_follower_that_takes_entries_back(monkeypatch: pytest.MonkeyPatch) -> 
         return append, append.last_index
 
     monkeypatch.setattr(follower, "without_truncation", as_it_is)
-    no_seed_holds_them_all("would undo committed entry")
+    no_seed_holds_them_all("would truncate committed entry")
 
 
 def test_a_log_that_calls_durable_what_is_only_written(monkeypatch: pytest.MonkeyPatch) -> None:

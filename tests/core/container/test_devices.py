@@ -46,7 +46,7 @@ def test_whatever_is_typed_is_a_device_or_refused(text: str) -> None:
 @pytest.mark.parametrize(
     ("request_", "said"),
     [
-        (DeviceRequest(capabilities=["gpu"]), "count: or device_ids is missing"),
+        (DeviceRequest(capabilities=["gpu"]), "count: or device_ids must be set"),
         (DeviceRequest(count=1, device_ids=["0"], capabilities=["gpu"]), "count: or device_ids"),
         (DeviceRequest(count=-2, capabilities=["gpu"]), "count: is -2, expected -1 to 1000"),
         (DeviceRequest(count=1), "capabilities: is empty"),

@@ -257,7 +257,7 @@ async def test_many_are_made_in_one_commit() -> None:
     [
         (["motd"], AlreadyExists, "named 'motd' exists"),
         (["motd.2"], AlreadyExists, "named 'motd.2' exists"),
-        (["new"], InvalidInput, "'new' is there twice"),
+        (["new"], InvalidInput, "has a duplicate 'new'"),
         (["no name"], InvalidInput, r"specs\[1\].name"),
         ([f"n{number}" for number in range(1000)], InvalidInput, "are 1001, expected at most 1000"),
     ],

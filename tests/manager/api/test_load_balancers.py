@@ -89,13 +89,16 @@ async def test_a_network_that_is_not_there_is_named() -> None:
 @pytest.mark.parametrize(
     ("spec", "expected"),
     [
-        (LoadBalancerSpec(name="a b", ports=[BalancedPort(port=80)]), "'a b' is not a name"),
+        (LoadBalancerSpec(name="a b", ports=[BalancedPort(port=80)]), "'a b' is not a valid name"),
         (front(BalancedPort(port=0)), r"ports\[0\].port: is 0"),
-        (front(BalancedPort(port=80), BalancedPort(port=80)), "'80/tcp' is there twice"),
-        (front(BalancedPort(port=80, target=1, target_name="x")), "none beside target"),
-        (LoadBalancerSpec(name="a", external_name="x.y", selector={"a": "b"}), "selector: is giv"),
-        (LoadBalancerSpec(name="a", weights=[V1, V1]), "'v=1' is there twice"),
-        (LoadBalancerSpec(name="a", weights=[V1], affinity_s=9), "none beside affinity_s"),
+        (front(BalancedPort(port=80), BalancedPort(port=80)), "has a duplicate '80/tcp'"),
+        (front(BalancedPort(port=80, target=1, target_name="x")), "cannot be combined with target"),
+        (LoadBalancerSpec(name="a", external_name="x.y", selector={"a": "b"}), "selector: cannot"),
+        (LoadBalancerSpec(name="a", weights=[V1, V1]), "has a duplicate 'v=1'"),
+        (
+            LoadBalancerSpec(name="a", weights=[V1], affinity_s=9),
+            "cannot be combined with affinity_s",
+        ),
         (
             LoadBalancerSpec(name="a", weights=[TaskWeight(weight=101)]),
             r"weights\[0\].weight: is 101, expected 0 to 100",

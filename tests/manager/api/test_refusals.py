@@ -39,24 +39,28 @@ TWICE = [PortConfig(target=80, published=8080), PortConfig(target=81, published=
 @pytest.mark.parametrize(
     ("said", "field", "reason"),
     [
-        (ServiceSpec(update=NOTHING_MOVES), "update.max_unavailable", "and max_surge are 0"),
+        (
+            ServiceSpec(update=NOTHING_MOVES),
+            "update.max_unavailable",
+            "and max_surge cannot both be 0",
+        ),
         (ServiceSpec(update=BATCHES_AND_BUDGETS), "update.parallelism", "max_surge or max_unavail"),
         (ServiceSpec(update=UpdateConfig(parallelism=0)), "update.parallelism", "is 0, expected 1"),
         (ServiceSpec(autoscale=CROSSED), "autoscale.min_replicas", "is 5, more than max_replicas"),
         (
             ServiceSpec(task=TOO_MUCH),
             "task.reservations.nano_cpus",
-            "expected a reservation within",
+            "more than the limit of",
         ),
         (
             ServiceSpec(endpoint=EndpointSpec(ports=TWICE)),
             "endpoint.ports",
-            "'8080/tcp' is there twice",
+            "has a duplicate '8080/tcp'",
         ),
         (
             ServiceSpec(depends_on=[Dependency(service="web")]),
             "depends_on",
-            "names the service itself",
+            "refers to the service itself",
         ),
     ],
     ids=[
