@@ -50,7 +50,7 @@ class Handover:
             )
 
     async def run(self) -> None:
-        """Transfer leadership whenever this member is the leader with a full disk, until cancelled."""
+        """Transfer leadership whenever this member leads with a full disk, until cancelled."""
         member = self._member
         refused_in_term = 0
         while True:

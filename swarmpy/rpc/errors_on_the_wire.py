@@ -100,7 +100,7 @@ def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
         case grpc.StatusCode.UNAVAILABLE if "unix:" in said:
             return DaemonUnreachable(
                 "no swarmpy daemon is running on this host",
-                remedy="start one with swarmpy init or swarmpy join; run swarmpy doctor for details",
+                remedy="start one with swarmpy init or swarmpy join; see also swarmpy doctor",
             )
         case grpc.StatusCode.UNIMPLEMENTED:
             return WrongState(

@@ -185,7 +185,7 @@ def _pinned_root(offer: JoinOffer, ca_digests: list[str], leaf_der: bytes) -> by
     raise Unavailable(
         "the swarm is rotating its CA, and this manager's certificate is not from the CA that "
         "the token or this node trusts",
-        remedy="try again in a few seconds; if that fails, create a new token: swarmpy token create",
+        remedy="try again in a few seconds; if that fails, get a new token: swarmpy token create",
     )
 
 

@@ -29,7 +29,7 @@ MEMBERS = {name: f"{name}:4242" for name in "abc"}
 
 
 class Wiretap:
-    """Implements `seams.PeerNetwork`: every peer is linked, and whatever is said is kept."""
+    """Implements `interfaces.PeerNetwork`: every peer is linked, and whatever is said is kept."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[str, RaftFrame]] = []

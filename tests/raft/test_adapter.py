@@ -30,7 +30,7 @@ def test_each_copy_has_its_own_time_and_touches_no_other() -> None:
     "reach",
     ["pickle.dumps", "pickle.loads", "random.random", "time.sleep"],
 )
-def test_a_copy_can_neither_pickle_nor_sleep_nor_roll_dice(reach: str) -> None:
+def test_a_copy_can_neither_pickle_nor_sleep_nor_use_random(reach: str) -> None:
     module, name = reach.split(".")
     copy = audited.private_copy(lambda: 0.0)
     with pytest.raises(AssertionError):

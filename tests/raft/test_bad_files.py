@@ -127,7 +127,9 @@ def chunk_made_the_end(files: ManagerFiles) -> None:
 
 DAMAGED = "the Raft log is damaged: {name} at byte "
 TAMPERED = "{name} was altered at byte "
-NO_SNAPSHOT = "no whole snapshot in /raft/snapshots holds what was before: {name} is damaged"
+NO_SNAPSHOT = (
+    "no complete snapshot in /raft/snapshots covers the earlier entries: {name} is damaged"
+)
 _LAST = trimmed().records(trimmed().last)
 SECOND, THIRD, FOURTH, FIFTH = (record.offset for record in _LAST[2:])
 END = _LAST[-1].end
@@ -145,25 +147,25 @@ HEADERS = [
     Case(
         "foreign cluster",
         lambda f: f.files.update(whole(sealing_of("swarm2")).files),
-        "belongs to swarm swarm2, and this manager to swarm1",
+        "belongs to swarm swarm2, but this manager belongs to swarm1",
         directory(SNAPSHOTS),
     ),
     Case(
         "one file of a foreign cluster",
         lambda f: f.files.update({f.last: whole(sealing_of("swarm2")).files[f.last]}),
-        "{name} belongs to swarm swarm2, and this manager to swarm1",
+        "{name} belongs to swarm swarm2, but this manager belongs to swarm1",
     ),
     Case(
         "wrong key",
         lambda _f: None,
-        "{name} was encrypted with another data key 1",
+        "{name} was encrypted with a data key 1 that differs",
         snapshot,
         sealing=sealing_of(keys=OTHER_KEYS),
     ),
     Case(
         "one file of another manager",
         lambda f: f.files.update({f.last: whole(sealing_of(keys=OTHER_KEYS)).files[f.last]}),
-        "{name} was encrypted with another data key 1",
+        "{name} was encrypted with a data key 1 that differs",
     ),
     Case(
         "key that is not there",
@@ -264,7 +266,7 @@ ENDS = [
     Case(
         "file before cut between records",
         cut_at(middle, 3),
-        f"{{name}} has {THIRD} bytes and had {END}",
+        f"{{name}} has {THIRD} bytes but had {END}",
         middle,
     ),
     Case("empty file before", lambda f: f.truncate(f.middle, 0), DAMAGED + "0", middle),
@@ -355,7 +357,7 @@ FILES = [
     Case(
         "files missing that the snapshot does not hold",
         lambda f: f.remove(*f.logs[:3]),
-        "the Raft log begins at entry 27, and no whole snapshot in {name}",
+        "the Raft log begins at entry 27, and no complete snapshot in {name}",
         directory(SNAPSHOTS),
     ),
     Case("files missing that the snapshot holds", lambda f: f.remove(f.logs[0])),
@@ -366,7 +368,7 @@ FILES = [
         lambda f: f.files.update(
             {LOG / "log-0000000009": version_1()["log/log-0000000002"]},
         ),
-        "{name} has format version 1 and stands behind a newer one",
+        "{name} has format version 1 but follows a newer format",
     ),
     Case("other names beside", lambda f: f.copy(f.last, LOG / "log-0000000009.new")),
 ]
@@ -375,7 +377,7 @@ SNAPSHOT = [
     Case(
         "no snapshot",
         lambda f: f.remove(f.snapshot),
-        "the Raft log begins at entry 12, and no whole snapshot in {name}",
+        "the Raft log begins at entry 12, and no complete snapshot in {name}",
         directory(SNAPSHOTS),
     ),
     Case("no snapshot, with the whole log", lambda f: f.remove(f.snapshot), made=whole),
@@ -445,7 +447,7 @@ SNAPSHOT = [
         lambda f: f.files.update(
             {f.snapshot: whole(sealing_of(keys=OTHER_KEYS)).files[f.snapshot]}
         ),
-        "{name} was encrypted with another data key 1",
+        "{name} was encrypted with a data key 1 that differs",
         snapshot,
     ),
     Case(
@@ -480,7 +482,7 @@ VERSION_1 = [
     Case(
         "version 3 after 1: file before cut",
         lambda f: f.truncate(f.logs[1], 645),
-        "{name} has 645 bytes and had 714",
+        "{name} has 645 bytes but had 714",
         lambda f: f.logs[1],
         made=upgraded,
     ),
@@ -497,7 +499,7 @@ CASES = [*HEADERS, *RECORDS, *ENDS, *AHEAD, *FILES, *SNAPSHOT, *VERSION_1]
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.id)
-def test_bad_files_are_mended_or_refused_with_the_reason(case: Case) -> None:
+def test_bad_files_are_repaired_or_refused_with_the_reason(case: Case) -> None:
     files = case.made()
     case.happens(files)
     if case.says:

@@ -94,7 +94,7 @@ def test_a_full_disk_costs_no_term_and_no_second_leader() -> None:
     simulate(scenario, settings=NOTHING_AHEAD)
 
 
-def test_a_full_disk_refuses_nothing_that_fits_into_the_zeros_ahead() -> None:
+def test_a_full_disk_refuses_nothing_that_fits_into_the_preallocated_zeros() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()
@@ -199,13 +199,13 @@ def test_a_damaged_snapshot_is_refused_when_the_log_does_not_reach_back() -> Non
         manager = await _filled(cluster, 600)
         (snapshot,) = _files(manager, "snapshots")
         manager.disk.rot(snapshot, 100)
-        with pytest.raises(StorageCorrupt, match="no whole snapshot"):
+        with pytest.raises(StorageCorrupt, match="no complete snapshot"):
             await manager.start()
 
     simulate(scenario)
 
 
-def test_a_snapshot_that_finds_no_room_leaves_nothing_behind_and_comes_later() -> None:
+def test_a_snapshot_that_finds_no_space_leaves_nothing_behind_and_comes_later() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 1)
         await manager.start()
@@ -225,7 +225,7 @@ def test_a_snapshot_that_finds_no_room_leaves_nothing_behind_and_comes_later() -
     simulate(scenario)
 
 
-def test_files_that_a_snapshot_makes_needless_are_removed() -> None:
+def test_files_that_a_snapshot_makes_obsolete_are_removed() -> None:
     async def scenario(cluster: Cluster) -> None:
         manager = await _filled(cluster, 600)
         assert len(_files(manager, "snapshots")) == 1

@@ -41,7 +41,7 @@ def test_golden_files_are_what_make_golden_makes(tmp_path: Path) -> None:
         assert contents(tmp_path / version) == contents(GOLDEN / version)
 
 
-def test_a_golden_log_is_read_to_the_letter(directory: Path) -> None:
+def test_a_golden_log_is_read_exactly(directory: Path) -> None:
     log, _ = opened(directory)
     log.recover()
     assert log.entries == [FIRST, *ENTRIES]
@@ -49,7 +49,7 @@ def test_a_golden_log_is_read_to_the_letter(directory: Path) -> None:
     assert log.durable_index == 7
 
 
-def test_a_golden_snapshot_is_read_to_the_letter(directory: Path) -> None:
+def test_a_golden_snapshot_is_read_exactly(directory: Path) -> None:
     _, store = opened(directory)
     snapshot = store.recover()
     assert snapshot is not None

@@ -53,7 +53,7 @@ def test_an_append_that_fails_halfway_leaves_the_file_as_it_was(tmp_path: Path) 
     assert (tmp_path / "file").read_bytes() == b"x" * 1000 + b"z"
 
 
-def test_an_append_goes_without_zeros_ahead_that_find_no_room(tmp_path: Path) -> None:
+def test_an_append_goes_without_preallocated_zeros_that_find_no_space(tmp_path: Path) -> None:
     file = LocalDisk().append_to(tmp_path / "file", ahead_bytes=4000)
     with files_limited_to(5000):
         file.append(b"x" * 500)
@@ -67,7 +67,9 @@ def test_an_append_goes_without_zeros_ahead_that_find_no_room(tmp_path: Path) ->
     assert (tmp_path / "file").read_bytes() == b"x" * 500 + b"y" * 4200 + b"z" * 400
 
 
-def test_an_append_that_fails_halfway_leaves_none_of_it_in_the_zeros_ahead(tmp_path: Path) -> None:
+def test_an_append_that_fails_halfway_leaves_none_of_it_in_the_preallocated_zeros(
+    tmp_path: Path,
+) -> None:
     file = LocalDisk().append_to(tmp_path / "file", ahead_bytes=4000)
     file.append(b"x" * 500)
     with files_limited_to(5000), pytest.raises(OSError, match="large"):

@@ -60,7 +60,7 @@ def test_a_new_log_holds_the_one_entry_that_all_logs_begin_with() -> None:
     assert (log.first_index, log.last_index, log.last_term, log.term) == (1, 1, 0, 0)
 
 
-def test_what_was_synced_is_read_back_with_ballot_and_members() -> None:
+def test_what_was_synced_is_read_back_with_hard_state_and_members() -> None:
     disk = make_disk()
     log = opened(disk)
     log.append(membership({"a": Voter("x:1", 7), "b": Voter("y:2", 7)}), 2, 1)
@@ -137,7 +137,7 @@ def test_files_follow_each_other_and_old_ones_go() -> None:
     assert (again.term, again.voted_for) == (3, "me")
 
 
-def test_a_log_that_begins_anew_forgets_what_was_before() -> None:
+def test_a_log_that_begins_again_forgets_what_was_before() -> None:
     disk = make_disk()
     log = opened(disk)
     append(log, "one", "two")
@@ -149,7 +149,7 @@ def test_a_log_that_begins_anew_forgets_what_was_before() -> None:
     assert words(again) == ["after"]
 
 
-def test_a_write_that_finds_no_room_can_be_taken_back() -> None:
+def test_a_write_that_finds_no_space_can_be_taken_back() -> None:
     disk = make_disk()
     log = opened(disk)
     append(log, "kept")
@@ -224,7 +224,7 @@ def test_a_log_whose_oldest_file_begins_with_entries_that_were_cut_is_read() -> 
     assert words(again) == ["last"]
 
 
-def test_the_file_in_which_a_log_begins_anew_stays_as_long_as_it_is_needed() -> None:
+def test_the_file_in_which_a_log_begins_again_stays_as_long_as_it_is_needed() -> None:
     disk = make_disk()
     log = opened(disk, segment_bytes=60)
     append(log, "one", "two", "three", "four", "five")

@@ -43,7 +43,7 @@ async def is_accepted(leader: Manager, word: bytes) -> bool:
     return True
 
 
-def test_the_log_ids_of_first_members_are_noted_and_outlive_restarts() -> None:
+def test_the_log_ids_of_first_members_are_recorded_and_outlive_restarts() -> None:
     async def scenario(cluster: Cluster) -> None:
         await start_three(cluster)
         noted = {name: m.node._log.log_id for name, m in cluster.managers.items()}
@@ -59,7 +59,7 @@ def test_the_log_ids_of_first_members_are_noted_and_outlive_restarts() -> None:
     simulate(scenario)
 
 
-def test_a_wiped_member_is_refused_until_it_was_removed_and_has_joined_anew() -> None:
+def test_a_wiped_member_is_refused_until_it_was_removed_and_has_joined_again() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader = await start_three(cluster)
         wiped = next(m for m in cluster.managers.values() if m is not leader)

@@ -55,7 +55,7 @@ def test_an_empty_manager_gets_a_snapshot_when_the_log_no_longer_reaches_back() 
     simulate(scenario)
 
 
-def test_a_snapshot_of_many_pieces_arrives_though_the_link_breaks() -> None:
+def test_a_snapshot_of_many_chunks_arrives_though_the_link_breaks() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -89,7 +89,7 @@ def test_a_manager_that_nobody_has_added_stays_silent() -> None:
     simulate(scenario)
 
 
-def test_a_newcomer_that_does_not_answer_is_refused_and_stops_nobody() -> None:
+def test_a_learner_that_does_not_answer_is_refused_and_stops_nobody() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()

@@ -241,7 +241,7 @@ def test_a_leader_cut_off_steps_down_and_ends_every_write() -> None:
     simulate(scenario)
 
 
-def test_more_writes_than_may_wait_get_their_turn_and_each_ends_when_the_lead_is_lost() -> None:
+def test_more_writes_than_may_wait_get_their_step_and_each_ends_when_leadership_is_lost() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -300,7 +300,7 @@ def test_reads_wait_until_what_was_acknowledged_before_is_applied() -> None:
     simulate(scenario)
 
 
-def test_a_watcher_of_the_lead_sees_what_holds_and_then_each_change() -> None:
+def test_a_watcher_of_leadership_sees_what_holds_and_then_each_change() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         watching: AsyncIterator[Leadership] = cluster["a"].node.watch_leadership()
@@ -315,7 +315,7 @@ def test_a_watcher_of_the_lead_sees_what_holds_and_then_each_change() -> None:
     simulate(scenario)
 
 
-def test_the_lead_is_handed_over_when_asked_for() -> None:
+def test_leadership_is_transferred_when_asked_for() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -330,7 +330,7 @@ def test_the_lead_is_handed_over_when_asked_for() -> None:
     simulate(scenario)
 
 
-def test_each_write_has_one_end_while_the_lead_is_handed_over() -> None:
+def test_each_write_has_one_end_while_leadership_is_transferred() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()

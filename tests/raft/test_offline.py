@@ -61,7 +61,7 @@ def test_reading_with_other_keys_is_refused() -> None:
     simulate(scenario)
 
 
-def test_one_of_three_goes_on_alone_with_all_that_it_had() -> None:
+def test_one_of_three_forces_a_new_cluster_with_all_that_it_had() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("abc")
         leader = await cluster.leader()
@@ -125,7 +125,7 @@ def test_a_log_begins_after_a_snapshot_that_was_put_there() -> None:
     simulate(scenario)
 
 
-def test_a_newer_data_key_seals_the_next_file() -> None:
+def test_a_newer_data_key_encrypts_the_next_file() -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.start("a")
         leader = await cluster.leader()

@@ -79,7 +79,7 @@ def test_the_search_for_the_canary_finds_it_where_it_is() -> None:
         assert any(form in text for form in forms(CANARY))
 
 
-def test_a_key_that_is_replaced_seals_the_next_files_and_the_old_ones_stay_readable() -> None:
+def test_a_key_that_is_replaced_encrypts_the_next_files_and_the_old_ones_stay_readable() -> None:
     def keys_used(manager: Manager) -> set[int]:
         headers = [
             read_header(data, path, manager.sealing) for path, data in files(manager.disk).items()

@@ -184,7 +184,7 @@ class TestAnEntryIsAppliedOnceWhateverItsProposerDoes:
 
 
 class TestALargeEntryTravelsWhole:
-    def test_stock_ends_it_a_piece_too_early_and_raises_for_each(self) -> None:
+    def test_stock_ends_it_a_chunk_too_early_and_raises_for_each(self) -> None:
         stock = Stock("LFG")
         stock.elect("L")
         stock.say("L", "\n" * 100_000)

@@ -37,7 +37,7 @@ def carry(outgoing: Outgoing, incoming: Incoming, pieces: int = 1000) -> int:
 
 @pytest.mark.parametrize("stored_in", [1, 64, 999])
 @pytest.mark.parametrize("piece", [1, 10, 64, 100, 999])
-def test_every_byte_arrives_whatever_the_pieces(piece: int, stored_in: int) -> None:
+def test_every_byte_arrives_whatever_the_chunks(piece: int, stored_in: int) -> None:
     incoming = Incoming(1000)
     carry(Outgoing(stored(stored_in=stored_in), piece), incoming)
     snapshot = incoming.finish()
@@ -51,7 +51,7 @@ def test_an_empty_state_arrives_too() -> None:
     assert incoming.finish() is not None
 
 
-def test_another_sender_of_the_same_snapshot_goes_on_where_the_first_was() -> None:
+def test_another_sender_of_the_same_snapshot_resumes_where_the_first_was() -> None:
     incoming = Incoming(1000)
     carry(Outgoing(stored(stored_in=250), 50), incoming, pieces=3)
     assert carry(Outgoing(stored(stored_in=100), 50), incoming) == 3
@@ -63,13 +63,13 @@ def test_another_sender_of_the_same_snapshot_goes_on_where_the_first_was() -> No
     [stored(STATE[::-1]), stored(index=8)],
     ids=["another checksum", "another index"],
 )
-def test_another_snapshot_begins_anew(other: StoredSnapshot) -> None:
+def test_another_snapshot_begins_again(other: StoredSnapshot) -> None:
     incoming = Incoming(1000)
     carry(Outgoing(stored(), 50), incoming, pieces=3)
     assert incoming.take(Outgoing(other, 50).chunk()) == 50
 
 
-def test_a_piece_that_comes_twice_or_too_early_is_left_aside() -> None:
+def test_a_chunk_that_comes_twice_or_too_early_is_left_aside() -> None:
     incoming = Incoming(1000)
     outgoing = Outgoing(stored(stored_in=100), 100)
     assert incoming.take(outgoing.chunk()) == 100
@@ -125,7 +125,7 @@ async def _never_less(cluster: Cluster, manager: Manager, received: int) -> None
     assert sizes == sorted(sizes)
 
 
-def test_a_broken_link_costs_no_piece_that_has_arrived() -> None:
+def test_a_broken_link_costs_no_chunk_that_has_arrived() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader, away = await _receiving(cluster)
         cluster.cut_off(away.name)
@@ -141,7 +141,7 @@ def test_a_broken_link_costs_no_piece_that_has_arrived() -> None:
     simulate(scenario, settings=SMALL_PIECES)
 
 
-def test_another_leader_goes_on_with_the_same_snapshot() -> None:
+def test_another_leader_resumes_with_the_same_snapshot() -> None:
     async def scenario(cluster: Cluster) -> None:
         leader, away = await _receiving(cluster)
         await leader.crash()

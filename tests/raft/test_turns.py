@@ -30,7 +30,7 @@ async def rounds(count: int = 3) -> None:
         await asyncio.sleep(0)
 
 
-async def test_many_who_can_wait_share_a_turn() -> None:
+async def test_many_who_can_wait_share_a_step() -> None:
     counted = Counted()
     counted.turns.begin()
     counted.turns.soon()
@@ -47,7 +47,7 @@ async def test_who_cannot_wait_has_one_at_once() -> None:
     assert counted.count == 1
 
 
-async def test_a_turn_within_a_turn_comes_after_it() -> None:
+async def test_a_turn_within_a_step_comes_after_it() -> None:
     counted = Counted()
     counted.work = lambda: counted.turns.now() if counted.count == 1 else None
     counted.turns.begin()
@@ -68,7 +68,7 @@ async def test_there_are_none_before_the_beginning_and_after_the_end() -> None:
     assert counted.count == 0
 
 
-async def test_a_turn_that_fails_is_the_last_and_is_told_of() -> None:
+async def test_a_step_that_fails_is_the_last_and_is_raised() -> None:
     def fail() -> None:
         raise OSError("the disk is gone")
 

@@ -24,7 +24,7 @@ def test_an_address_is_a_host_and_a_port(text: str, host: str, port: int) -> Non
 
 @pytest.mark.parametrize("text", ["", "host", ":1", "host:", "host:http", "::1:80", "h:65536"])
 def test_what_is_no_address_is_refused(text: str) -> None:
-    with pytest.raises(InvalidInput, match="is not an address"):
+    with pytest.raises(InvalidInput, match="invalid address"):
         split_address(text)
 
 
@@ -32,7 +32,7 @@ def test_what_is_no_address_is_refused(text: str) -> None:
     ("data", "message"),
     [
         pytest.param(struct.pack(">I", FRAME_MAX_BYTES + 1), "longer than", id="too long"),
-        pytest.param(struct.pack(">I", 2) + b"\xff\xff", "does not hold", id="not protobuf"),
+        pytest.param(struct.pack(">I", 2) + b"\xff\xff", "does not contain", id="not protobuf"),
     ],
 )
 async def test_a_bad_frame_is_refused(data: bytes, message: str) -> None:

@@ -88,7 +88,7 @@ async def test_a_joining_node_needs_no_certificate() -> None:
         assert await ask((reader, writer)) == "stranger"
 
 
-async def test_raft_is_not_spoken_with_strangers() -> None:
+async def test_raft_is_not_spoken_with_unauthenticated_clients() -> None:
     async with opened(port_of(SERVER)) as address:
         streams = streams_of(
             await open_tls(address, join_context(RAFT_PROTOCOL), RAFT_PROTOCOL, None)
@@ -96,10 +96,10 @@ async def test_raft_is_not_spoken_with_strangers() -> None:
         assert not await ask(streams)
 
 
-async def test_a_node_of_another_swarm_is_a_stranger_to_both_sides() -> None:
+async def test_a_node_of_another_swarm_is_a_unauthenticated_client_to_both_sides() -> None:
     foreigner = port_of(node("server1", cluster_id="cluster2"))
     async with opened(port_of(SERVER)) as address:
-        with pytest.raises(Unavailable, match="somebody else answers"):
+        with pytest.raises(Unavailable, match="untrusted certificate"):
             await foreigner.dial(address, RAFT_PROTOCOL, "server1")
 
 
@@ -120,13 +120,13 @@ async def test_a_certificate_of_another_swarm_opens_nothing() -> None:
 
 async def test_a_dial_reaches_the_node_it_means_or_nobody() -> None:
     async with opened(port_of(SERVER)) as address:
-        with pytest.raises(Unavailable, match="somebody else answers"):
+        with pytest.raises(Unavailable, match="untrusted certificate"):
             await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server2")
 
 
 async def test_a_protocol_nobody_registered_is_not_spoken() -> None:
     async with opened(port_of(SERVER)) as address:
-        with pytest.raises(Unavailable, match="does not speak other/1"):
+        with pytest.raises(Unavailable, match="does not support other/1"):
             await port_of(node("node7")).dial(address, "other/1", "server1")
 
 
@@ -166,7 +166,9 @@ async def test_a_bug_met_by_one_connection_does_not_end_the_others() -> None:
         assert await ask((reader, writer)) == "stranger"
 
 
-async def test_a_flood_of_strangers_leaves_room_for_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_flood_of_unauthenticated_clients_leaves_room_for_nodes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(cluster_port, "STRANGERS_MAX", 2)
     async with opened(port_of(SERVER)) as address:
         known = streams_of(await port_of(node("node7")).dial(address, RAFT_PROTOCOL, "server1"))
@@ -180,7 +182,7 @@ async def test_a_flood_of_strangers_leaves_room_for_nodes(monkeypatch: pytest.Mo
         assert await ask(again[:2]) == "stranger"
 
 
-async def test_whoever_connects_and_says_nothing_is_hung_up_on(
+async def test_a_client_that_connects_and_says_nothing_is_hung_up_on(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(cluster_port, "HANDSHAKE_TIMEOUT_S", 0.05)
@@ -190,7 +192,7 @@ async def test_whoever_connects_and_says_nothing_is_hung_up_on(
         await hang_up(writer)
 
 
-async def test_a_stranger_may_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_unauthenticated_client_may_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster_port, "STRANGER_TIMEOUT_S", 0.05)
     async with opened(port_of(SERVER)) as address:
         reader, writer, _ = await dial_join(address)
@@ -218,7 +220,7 @@ async def test_closing_the_port_closes_its_connections() -> None:
         await hang_up(writer)
 
 
-async def test_a_port_that_is_taken_says_so() -> None:
+async def test_a_port_that_is_taken_reports_it() -> None:
     async with opened(port_of(SERVER)) as address:
         with pytest.raises(WrongState, match="cannot listen on 127") as caught:
             port_of(SERVER).bind(address)

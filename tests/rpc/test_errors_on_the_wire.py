@@ -127,7 +127,10 @@ async def test_a_bug_tells_the_caller_a_number_and_the_log_everything(
 ) -> None:
     with structlog.testing.capture_logs() as logs:
         async with raising(tmp_path / "s", bug) as channel:
-            with pytest.raises(SwarmPyError, match="met a bug") as caught, errors_from_the_wire():
+            with (
+                pytest.raises(SwarmPyError, match="internal error") as caught,
+                errors_from_the_wire(),
+            ):
                 await call(channel)
     assert "swordfish" not in caught.value.message
     assert "request=1" in caught.value.remedy
@@ -160,13 +163,13 @@ async def test_a_very_long_message_is_cut_and_still_arrives(tmp_path: Path) -> N
     async with raising(tmp_path / "s", InvalidManifest(faults)) as channel:
         with pytest.raises(InvalidManifest) as caught, errors_from_the_wire():
             await unary_unary(channel)
-    assert caught.value.message.endswith("(cut)")
+    assert caught.value.message.endswith("(truncated)")
     assert faults.startswith(caught.value.message[:MESSAGE_MAX_CHARS])
 
 
 async def test_no_answer_in_time_is_timed_out(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
-        with pytest.raises(TimedOut, match="no answer in time"), errors_from_the_wire():
+        with pytest.raises(TimedOut, match="request timed out"), errors_from_the_wire():
             await channel.unary_unary("/test.Raising/Silent")(b"", timeout=0.05)
 
 
@@ -206,5 +209,5 @@ def test_what_grpc_itself_says_has_a_class_too(
 def test_a_stream_that_broke_off_in_a_write_may_be_tried_again() -> None:
     nothing = grpc.aio.Metadata()
     code, said = grpc.StatusCode.INTERNAL, "Internal error from Core"
-    with pytest.raises(Unavailable, match="ended the call"), errors_from_the_wire():
+    with pytest.raises(Unavailable, match="closed the call"), errors_from_the_wire():
         raise grpc.aio.AioRpcError(code, nothing, nothing, details=said, debug_error_string="")

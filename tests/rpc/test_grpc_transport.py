@@ -182,7 +182,7 @@ async def test_a_request_has_a_bound() -> None:
             await channel.unary_unary(WHO)(b"x" * (REQUEST_MAX_BYTES + 1), timeout=5)
 
 
-async def test_a_taken_address_says_so() -> None:
+async def test_a_taken_address_reports_it() -> None:
     async with served() as address:
         with pytest.raises(WrongState, match="cannot listen on 127") as caught:
             await GrpcTransport(lambda: MANAGER).serve(address, register)
@@ -192,7 +192,7 @@ async def test_a_taken_address_says_so() -> None:
 # --- the socket file
 
 
-async def test_whoever_may_open_the_socket_file_is_local(tmp_path: Path) -> None:
+async def test_a_client_that_may_open_the_socket_file_is_local(tmp_path: Path) -> None:
     path = tmp_path / "swarmpy.sock"
     server = await serve_local(path, register)
     try:
@@ -210,7 +210,7 @@ async def test_a_stale_socket_file_is_replaced_but_a_living_one_is_not(tmp_path:
         crashed.bind(str(path))
     server = await serve_local(path, register)
     try:
-        with pytest.raises(WrongState, match="a swarmpy daemon serves"):
+        with pytest.raises(WrongState, match="a swarmpy daemon is already listening"):
             await serve_local(path, register)
         async with grpc.aio.insecure_channel(server.address) as channel:
             assert await who_am_i(channel) == repr(LOCAL)
@@ -221,7 +221,7 @@ async def test_a_stale_socket_file_is_replaced_but_a_living_one_is_not(tmp_path:
 @pytest.mark.parametrize(
     ("name", "message"), [("x" * 108, "too long"), ("none/s", "cannot listen on")]
 )
-async def test_a_path_that_cannot_be_served_says_why(
+async def test_a_path_that_cannot_be_served_reports_why(
     name: str, message: str, tmp_path: Path
 ) -> None:
     with pytest.raises(WrongState, match=message) as caught:

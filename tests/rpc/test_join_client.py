@@ -137,14 +137,14 @@ async def test_a_managers_refusal_arrives_as_it_was_raised(refused: SwarmPyError
 async def test_a_certificate_for_another_key_is_not_taken() -> None:
     other = JoinRequest(csr_pem=new_key_and_csr()[1])
     async with manager(lambda _: granted(other)) as (address, _seen):
-        with pytest.raises(InvalidInput, match="for another key"):
+        with pytest.raises(InvalidInput, match="does not match this node's key"):
             await join(address, TOKEN, CSR, now_ms())
 
 
 async def test_a_certificate_of_another_authority_is_not_taken() -> None:
     foreign = JoinResponse(certificate_pem=node("new1", cluster_id="cluster2").certificate_pem)
     async with manager(lambda _: foreign) as (address, _seen):
-        with pytest.raises(PermissionDenied, match="another authority"):
+        with pytest.raises(PermissionDenied, match="another CA"):
             await join(address, TOKEN, CSR, now_ms())
 
 
@@ -153,7 +153,7 @@ async def test_a_manager_that_dies_meanwhile_is_unavailable() -> None:
         raise ConnectionResetError
 
     async with manager(die) as (address, _seen):
-        with pytest.raises(Unavailable, match="hung up"):
+        with pytest.raises(Unavailable, match="closed the connection"):
             await join(address, TOKEN, CSR, now_ms())
 
 

@@ -97,7 +97,7 @@ async def test_what_comes_before_somebody_reads_is_kept() -> None:
         await until_heard(ear, 5)
 
 
-async def test_whoever_writes_more_than_is_read_is_asked_to_pause() -> None:
+async def test_a_client_that_writes_more_than_is_read_is_asked_to_pause() -> None:
     async with both_ends() as (one, other):
         writer = listen(one, Ear())
         while one.get_write_buffer_size() <= PAUSE_BYTES:
@@ -162,10 +162,10 @@ async def test_a_protocol_that_fails_ends_the_connection() -> None:
     assert isinstance(told[0], AssertionError)
 
 
-async def test_whoever_hangs_up_in_a_handshake_is_told_apart() -> None:
+async def test_a_client_that_hangs_up_in_a_handshake_is_reported_apart() -> None:
     left, right = socket.socketpair()
     left.setblocking(False)
     right.close()
-    with pytest.raises(OSError, match=r"hung up|reset|Broken pipe"):
+    with pytest.raises(OSError, match=r"closed the connection|reset|Broken pipe"):
         await shake_hands(left, server_context(SERVER, [PROTOCOL]), server_side=True)
     assert left.fileno() < 0

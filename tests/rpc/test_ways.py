@@ -16,16 +16,16 @@ async def test_a_port_that_is_open_takes_a_moment() -> None:
     assert 0 <= tried.stream_s < 2
 
 
-async def test_a_port_that_is_not_says_why() -> None:
+async def test_a_port_that_is_not_reports_why() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
     tried = await MachineWays().try_port(ProbeTarget(address=address))
     assert (tried.HasField("stream_s"), tried.error) == (False, "nobody listens there")
 
 
-async def test_an_address_that_is_none_says_so() -> None:
+async def test_an_address_that_is_none_reports_it() -> None:
     tried = await MachineWays().try_port(ProbeTarget(address="nowhere"))
-    assert "is not an address" in tried.error
+    assert "invalid address" in tried.error
 
 
 async def test_the_largest_packet_is_found() -> None:

@@ -138,7 +138,7 @@ async def test_the_guard_notices_who_wrote_to_a_row_they_only_read() -> None:
     store = LoneConsensus().new_store()
     await write(store, "put", "t1", "")
     store.view.tasks.get("t1").slot = 99
-    with pytest.raises(AssertionError, match="somebody wrote to tasks/t1"):
+    with pytest.raises(AssertionError, match="tasks/t1 was modified"):
         await write(store, "put", "t2", "")
 
 

@@ -60,7 +60,7 @@ async def test_a_commit_fills_in_version_and_times(store: Store) -> None:
     assert created.slot == 1, "the row that somebody holds was written to"
 
 
-async def test_what_an_editor_reads_includes_what_it_wrote(store: Store) -> None:
+async def test_what_a_transaction_reads_includes_what_it_wrote(store: Store) -> None:
     await create_task(store)
     async with store.update() as tx:
         with tx.tasks.edit("t1") as row:
@@ -145,7 +145,7 @@ async def decide_late(
 @pytest.mark.parametrize("there", [False, True], ids=["absent", "present"])
 @pytest.mark.parametrize("decide", [edit_t1, delete_t1, create_t1, check_t1])
 @pytest.mark.parametrize("sooner", [edit_t1, delete_t1, create_t1])
-async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
+async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_reported(
     consensus: LoneConsensus,
     there: bool,
     decide: Callable[[Editor], None],
@@ -156,7 +156,7 @@ async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
     store, other = consensus.new_store(), consensus.new_store()
     if there:
         await create_task(store)
-    with pytest.raises(Conflict, match="tasks/t1 changed while") as conflict:
+    with pytest.raises(Conflict, match="tasks/t1 was modified concurrently") as conflict:
         await decide_late(store, decide, lambda: commit(other, sooner))
     assert conflict.value.fields == {"table": "tasks", "id": "t1"}
     assert store.view.nodes.find("n1") is None
@@ -164,7 +164,7 @@ async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
     assert ("t1" in store.view.tasks) == (sooner is not delete_t1)
 
 
-async def test_a_conflict_is_told_to_its_proposer_alone(consensus: LoneConsensus) -> None:
+async def test_a_conflict_is_reported_to_its_proposer_alone(consensus: LoneConsensus) -> None:
     store, other = consensus.new_store(), consensus.new_store()
     await create_task(store)
     with pytest.raises(Conflict):

@@ -65,7 +65,7 @@ async def test_a_commit_has_the_changes_of_each_service_s_tasks_together() -> No
     assert [change.id for change in commit.others] == ["n1"]
 
 
-async def test_a_watcher_that_lags_past_its_limit_is_told_to_look_again() -> None:
+async def test_a_watcher_that_lags_past_its_limit_gets_a_resync() -> None:
     store = new_store()
     with store.watching(limit=3) as watch:
         watch.take()

@@ -74,7 +74,7 @@ def test_a_role_is_bound_to_an_account_or_to_all_of_its_namespace(
     assert bool(grants_to(VIEWER, [("shop", binding)], ROLES)) is is_bound
 
 
-def test_what_is_missing_is_told_as_the_rule_that_would_allow_it() -> None:
+def test_what_is_missing_is_reported_as_the_rule_that_would_allow_it() -> None:
     question = AccessQuestion(verb="patch", resource="deployments/scale", namespace="shop")
     missing = '{apiGroups: ["apps"], resources: ["deployments/scale"], verbs: ["patch"]}'
     assert rule_for(question) == missing

@@ -84,8 +84,11 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
 @pytest.mark.parametrize(
     ("change", "fault"),
     [
-        (lambda s: setattr(s, "name", "-web"), "name: '-web' is not a name, expected a letter"),
-        (lambda s: setattr(s, "name", "x" * 64), "is not a name"),
+        (
+            lambda s: setattr(s, "name", "-web"),
+            "name: '-web' is not a valid name, expected a letter",
+        ),
+        (lambda s: setattr(s, "name", "x" * 64), "is not a valid name"),
         (lambda s: s.ClearField("replicated"), "mode: is not set"),
         (
             lambda s: setattr(s.replicated, "replicas", 10_001),
@@ -93,7 +96,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             lambda s: s.job.SetInParent(),
-            "job: is given, expected none: the service is no job",
+            "job: is only allowed for jobs",
         ),
         (
             lambda s: s.MergeFrom(
@@ -105,11 +108,11 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
             lambda s: s.MergeFrom(
                 ServiceSpec(bare=BareMode(), update=UpdateConfig(order=UPDATE_ORDER_START_FIRST))
             ),
-            "update.order: is start-first, which would run two tasks of one name",
+            "update.order: is start-first, which would run two tasks with the same name",
         ),
         (
             lambda s: s.task.networks.add(network="lan", address="10.0.0.300"),
-            "task.networks[0].address: is '10.0.0.300', expected an IPv4 address: 10.20.0.5",
+            "task.networks[0].address: is '10.0.0.300', expected an IPv4 address such as 10.20.0.5",
         ),
         (
             lambda s: s.MergeFrom(
@@ -118,7 +121,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
                     task=TaskSpec(networks=[NetworkAttachment(network="lan", address="10.0.0.5")]),
                 )
             ),
-            "task.networks: ask for an address, and the service may have several tasks",
+            "task.networks: has a static address, but the service can have more than one task",
         ),
         (
             lambda s: setattr(s.update, "parallelism", 0),
@@ -132,45 +135,45 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
             lambda s: s.update.MergeFrom(
                 UpdateConfig(max_surge=Budget(count=0), max_unavailable=Budget(ratio=0))
             ),
-            "update.max_unavailable: and max_surge are 0",
+            "update.max_unavailable: and max_surge cannot both be 0",
         ),
         (
             lambda s: s.update.max_unavailable.CopyFrom(Budget(count=0)),
-            "update.max_unavailable: and max_surge are 0",
+            "update.max_unavailable: and max_surge cannot both be 0",
         ),
         (
             lambda s: s.update.MergeFrom(
                 UpdateConfig(order=UPDATE_ORDER_START_FIRST, max_unavailable=Budget(count=1))
             ),
-            "update.max_unavailable: lets tasks stop first, and the order is start-first",
+            "update.max_unavailable: must be 0 when the order is start-first",
         ),
         (
             lambda s: s.update.MergeFrom(
                 UpdateConfig(order=UPDATE_ORDER_START_FIRST, max_surge=Budget(count=0))
             ),
-            "update.max_surge: is 0, and the order is start-first",
+            "update.max_surge: must be more than 0 when the order is start-first",
         ),
         (
             lambda s: setattr(s.rollback, "failure_action", FAILURE_ACTION_ROLLBACK),
-            "rollback.failure_action: is rollback, and a rollback has nothing to return to",
+            "rollback.failure_action: is rollback, but a rollback cannot be rolled back",
         ),
         (
             lambda s: s.MergeFrom(on_a_port_of_each_node(order=UPDATE_ORDER_START_FIRST)),
-            "update.order: starts a second task on each node, where the first one has 80/tcp",
+            "update.order: would start a new task while the old one still holds host port 80/tcp",
         ),
         (
             lambda s: s.MergeFrom(on_a_port_of_each_node(max_surge=Budget(count=1))),
-            "update.max_surge: starts a second task on each node",
+            "update.max_surge: would start a new task while the old one",
         ),
         (
             lambda s: s.update.MergeFrom(UpdateConfig(max_surge=Budget(count=1), parallelism=2)),
-            "update.parallelism: is given, and max_surge or max_unavailable, too, expected batches",
+            "update.parallelism: cannot be combined with max_surge or max_unavailable",
         ),
         (
             lambda s: s.rollback.MergeFrom(
                 UpdateConfig(max_unavailable=Budget(count=1), delay_s=2)
             ),
-            "rollback.delay_s: is given, and max_surge or max_unavailable, too",
+            "rollback.delay_s: cannot be combined with max_surge or max_unavailable",
         ),
         (
             lambda s: setattr(s.rollback, "progress_deadline_s", -1),
@@ -178,7 +181,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             lambda s: s.autoscale.MergeFrom(AutoscaleConfig(min_replicas=1, max_replicas=2)),
-            "autoscale: has no aim, expected cpu_ratio",
+            "autoscale: has no target, expected cpu_ratio",
         ),
         (
             lambda s: s.MergeFrom(
@@ -187,13 +190,13 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
                     autoscale=AutoscaleConfig(min_replicas=3, max_replicas=2, cpu_ratio=0.5),
                 )
             ),
-            "autoscale.min_replicas: is 3, more than max_replicas, 2, expected at most that",
+            "autoscale.min_replicas: is 3, more than max_replicas (2); lower it",
         ),
         (
             lambda s: s.autoscale.MergeFrom(
                 AutoscaleConfig(min_replicas=1, max_replicas=2, memory_ratio=0.5)
             ),
-            "autoscale.memory_ratio: is an aim, expected task.reservations.memory_bytes",
+            "autoscale.memory_ratio: requires task.reservations.memory_bytes",
         ),
         (lambda s: s.ClearField("task"), "task: is missing"),
         (
@@ -216,12 +219,12 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             container(mounts=[{"type": MOUNT_TYPE_BIND, "source": "data", "target": "/d"}]),
-            "mounts[0].source: is 'data', expected the host's absolute path",
+            "mounts[0].source: is 'data', expected an absolute host path",
         ),
         (container(mounts=[{"type": MOUNT_TYPE_VOLUME, "target": "d"}]), "mounts[0].target"),
         (
             container(mounts=[{"type": MOUNT_TYPE_TMPFS, "source": "x", "target": "/d"}]),
-            "mounts[0].source: is 'x', expected none for tmpfs",
+            "mounts[0].source: is 'x', but a tmpfs mount has no source",
         ),
         (
             container(mounts=[{"target": "/d", "tmpfs_bytes": 1}]),
@@ -229,7 +232,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             container(mounts=[{"target": "/d"}, {"target": "/d"}]),
-            "mounts: '/d' is there twice",
+            "mounts: has a duplicate '/d'",
         ),
         (
             container(configs=[{"target": "/etc/x"}]),
@@ -249,7 +252,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
                     limits=Resources(memory_bytes=8 << 20),
                 )
             ),
-            "task.reservations.memory_bytes: reserves 9437184 but limits to 8388608",
+            "task.reservations.memory_bytes: is 9437184, more than the limit of 8388608",
         ),
         (lambda s: setattr(s.task.limits, "nano_cpus", 1), "task.limits.nano_cpus: is 1"),
         (lambda s: setattr(s.task.reservations, "pids", 1), "task.reservations.pids"),
@@ -259,7 +262,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             lambda s: s.task.reservations.generic.update({"a b": 1}),
-            "task.reservations.generic: 'a b' is not a name",
+            "task.reservations.generic: 'a b' is not a valid name",
         ),
         (lambda s: s.task.limits.generic.update(gpu=1), "task.limits.generic: has gpu, expected"),
         (lambda s: setattr(s.task.restart, "delay_s", -1), "task.restart.delay_s: is -1 s"),
@@ -278,7 +281,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         (lambda s: s.task.networks.add(), "task.networks[0].network: is empty"),
         (
             lambda s: [s.task.networks.add(network="back") for _ in range(2)],
-            "task.networks: 'back' is there twice",
+            "task.networks: has a duplicate 'back'",
         ),
         (
             lambda s: s.endpoint.ports.append(mesh(80, target=0)),
@@ -290,15 +293,15 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
         ),
         (
             lambda s: s.endpoint.ports.extend([mesh(80), host(80)]),
-            "endpoint.ports: '80/tcp' is there twice",
+            "endpoint.ports: has a duplicate '80/tcp'",
         ),
         (lambda s: setattr(s.update, "max_failure_ratio", 2), "update.max_failure_ratio: is 2"),
         (lambda s: setattr(s.rollback, "order", 7), "rollback.order: is 7"),
-        (lambda s: s.depends_on.add(service="web"), "depends_on: names the service itself"),
+        (lambda s: s.depends_on.add(service="web"), "depends_on: refers to the service itself"),
         (lambda s: s.labels.update(x="y" * 1_500_000), "the spec has 15000"),
     ],
 )
-def test_a_fault_names_its_field_and_what_was_expected(
+def test_an_error_names_its_field_and_what_was_expected(
     change: Callable[[ServiceSpec], object], fault: str
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
@@ -308,7 +311,7 @@ def test_a_fault_names_its_field_and_what_was_expected(
     assert refused.value.remedy == "correct this field and try again"
 
 
-def test_all_faults_are_told_at_once() -> None:
+def test_all_errors_are_reported_at_once() -> None:
     spec = changed(container(working_dir="x", stop_signal="y"))
     spec.name = ""
     with pytest.raises(InvalidInput) as refused:
@@ -321,7 +324,7 @@ def test_all_faults_are_told_at_once() -> None:
     ]
 
 
-def test_very_many_faults_are_counted() -> None:
+def test_very_many_errors_are_counted() -> None:
     spec = changed(container(cap_add=["x"] * (FAULTS_SHOWN + 5)))
     with pytest.raises(InvalidInput, match="and 5 more"):
         validate_service(spec)
@@ -330,8 +333,10 @@ def test_very_many_faults_are_counted() -> None:
 def test_an_update_keeps_name_and_mode() -> None:
     old = service_spec()
     validate_service_update(old, service_spec(image="nginx:2", replicas=5))
-    with pytest.raises(InvalidInput, match="name: is 'db', expected 'web' as before"):
+    with pytest.raises(InvalidInput, match="name: cannot change from 'web' to 'db'"):
         validate_service_update(old, service_spec("db"))
     job = changed(lambda spec: spec.replicated_job.SetInParent())
-    with pytest.raises(InvalidInput, match="mode: of service 'web' is replicated_job, expected"):
+    with pytest.raises(
+        InvalidInput, match="mode: of service 'web' cannot change from replicated to"
+    ):
         validate_service_update(old, job)

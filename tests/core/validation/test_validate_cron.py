@@ -38,15 +38,18 @@ def test_what_can_be_done_is_valid(change: Change) -> None:
 @pytest.mark.parametrize(
     ("change", "fault"),
     [
-        (lambda s: setattr(s, "name", "a b"), "name: 'a b' is not a name"),
+        (lambda s: setattr(s, "name", "a b"), "name: 'a b' is not a valid name"),
         (lambda s: setattr(s, "name", "x" * 53), "name: has 53 characters, expected at most 52"),
         (lambda s: setattr(s, "schedule", "0 0 31 2 *"), "schedule: is '0 0 31 2 *', which never"),
         (lambda s: setattr(s, "schedule", "hourly"), "schedule: is 'hourly', expected five"),
         (lambda s: setattr(s, "time_zone", "Mars"), "time_zone: no time zone is called 'Mars'"),
         (lambda s: setattr(s, "starting_deadline_s", -1), "starting_deadline_s: is -1 s"),
         (lambda s: setattr(s, "failed_history", 101), "failed_history: is 101, expected 0 to 100"),
-        (lambda s: s.job.replicated.SetInParent(), "job.mode: is no job, expected replicated_job"),
-        (lambda s: s.job.ClearField("replicated_job"), "job.mode: is no job"),
+        (
+            lambda s: s.job.replicated.SetInParent(),
+            "job.mode: is not a job mode, expected replicated_job",
+        ),
+        (lambda s: s.job.ClearField("replicated_job"), "job.mode: is not a job mode"),
         (lambda s: setattr(s.job, "name", "mine"), "job.name: is 'mine', expected none"),
         (lambda s: s.job.endpoint.ports.add(target=80), "job.endpoint.ports: is given"),
         (

@@ -15,7 +15,10 @@ from swarmpy.testing.builders import service_spec
 @pytest.mark.parametrize(
     ("spec", "said"),
     [
-        (ConfigSpec(name="a", data=b"1", entries={"k": b"2"}), "data: is given, and keys are too"),
+        (
+            ConfigSpec(name="a", data=b"1", entries={"k": b"2"}),
+            "data: cannot be combined with entries",
+        ),
         (ConfigSpec(name="a", entries={"..k": b""}), "entries: has the key '..k'"),
         (ConfigSpec(name="a", entries={"k/x": b""}), "entries: has the key 'k/x'"),
         (ConfigSpec(name="a", entries={"": b"x"}), "entries: has the key ''"),
@@ -25,7 +28,7 @@ from swarmpy.testing.builders import service_spec
             ConfigSpec(name="a", entries={"k": b"{{"}, template=True),
             r"entries.k.: has {{ w",
         ),
-        (ConfigSpec(name="a", data=b"\xff", template=True), "data: is no text"),
+        (ConfigSpec(name="a", data=b"\xff", template=True), "data: is not UTF-8 text"),
     ],
 )
 def test_a_config_that_cannot_be_stored(spec: ConfigSpec, said: str) -> None:
@@ -40,8 +43,8 @@ def live(target: str, **fields: object) -> FileReference:
 @pytest.mark.parametrize(
     ("reference", "said"),
     [
-        (live("/motd", key="k"), "a file in a directory of its own; use /config/motd"),
-        (live("/etc/a", version=2), "version: is pinned, and it follows the newest"),
+        (live("/motd", key="k"), "needs a directory of its own; use /config/motd"),
+        (live("/etc/a", version=2), "version: cannot be pinned when on_change is live"),
         (live("/etc/..a"), r"target: is '/etc/..a'"),
         (FileReference(name="a", target="/a", key="../k"), "key: is '../k'"),
         (FileReference(name="a", target="/a", on_change=7), "on_change: is 7"),  # type: ignore[arg-type]
@@ -64,7 +67,10 @@ def source(**fields: object) -> EnvironmentSource:
         (source(variable="X"), r"environment_from\[0\].source: is missing"),
         (source(config=FileReference(name="a"), variable="A=B"), "variable: is 'A=B'"),
         (source(config=FileReference(name="a"), variable="A", prefix="B"), "prefix: is given"),
-        (source(secret=FileReference(name="a", key="k")), "variable: is empty, and a key is named"),
+        (
+            source(secret=FileReference(name="a", key="k")),
+            "variable: is required when a key is selected",
+        ),
         (source(secret=FileReference(name="")), "secret.name: is ''"),
         (source(config=live("")), "config.on_change: is live"),
     ],

@@ -31,7 +31,7 @@ from tests.core.scheduler.placement_rows import host, mesh, service_spec
         (NetworkSpec(name="a"), ""),
         (NetworkSpec(name="a", driver="bridge", subnet="10.0.0.0/24"), ""),
         (NetworkSpec(name="a", driver="host"), ""),
-        (NetworkSpec(name="a b"), "name: 'a b' is not a name"),
+        (NetworkSpec(name="a b"), "name: 'a b' is not a valid name"),
         (NetworkSpec(name="a", driver="overlay", encrypted=False, mtu_bytes=1300), ""),
         (NetworkSpec(name="a", driver="macvlan"), "expected overlay, bridge or host"),
         (NetworkSpec(name="a", driver="bridge", encrypted=True), "encrypted: is set"),
@@ -48,11 +48,11 @@ from tests.core.scheduler.placement_rows import host, mesh, service_spec
             NetworkSpec(name="a", subnet="10.0.0.0/16", ipv6_subnet="fd00:5::/120"),
             "as large as the IPv4 subnet (/16)",
         ),
-        (NetworkSpec(name="a", ipv6_subnet="fe80::/64"), "expected one such as fd00:5::/64"),
+        (NetworkSpec(name="a", ipv6_subnet="fe80::/64"), "a unicast prefix such as fd00:5::/64"),
         (NetworkSpec(name="a", ipv6_subnet="10.0.0.0/24"), "expected an IPv6 network"),
         (NetworkSpec(name="a", ipv6=True, mtu_bytes=1200), "expected 1280 to 65485 with IPv6"),
-        (NetworkSpec(name="a", driver="host", ipv6=True), "ipv6: is True, expected none for"),
-        (NetworkSpec(name="a", driver="host", subnet="10.0.0.0/24"), "expected none for driver"),
+        (NetworkSpec(name="a", driver="host", ipv6=True), "ipv6: is True, but the host"),
+        (NetworkSpec(name="a", driver="host", subnet="10.0.0.0/24"), "but the host driver"),
     ],
 )
 def test_networks(spec: NetworkSpec, fault: str) -> None:
@@ -75,13 +75,13 @@ GPU = Taint(key="gpu", effect=TAINT_EFFECT_NO_SCHEDULE)
         (UpdateNodeRequest(labels_add={"zone": "1"}, labels_remove=["disk"]), ""),
         (UpdateNodeRequest(availability=9), "availability: is unknown"),  # type: ignore[arg-type]
         (UpdateNodeRequest(role=9), "role: is unknown"),  # type: ignore[arg-type]
-        (UpdateNodeRequest(labels_add={"a b": "1"}), "labels_add: 'a b' is not a name"),
+        (UpdateNodeRequest(labels_add={"a b": "1"}), "labels_add: 'a b' is not a valid name"),
         (UpdateNodeRequest(labels_add={"a": ""}, labels_remove=["a"]), "labels_remove: has 'a'"),
         (UpdateNodeRequest(taints_add=[GPU], taints_remove=["disk"]), ""),
         (UpdateNodeRequest(taints_add=[Taint(key="example.com/x", effect=1)]), ""),  # type: ignore[arg-type]
         (
             UpdateNodeRequest(taints_add=[GPU], taints_remove=["gpu"]),
-            "taints_remove: has 'gpu' too",
+            "taints_remove: has 'gpu', which is also added",
         ),
         (UpdateNodeRequest(taints_add=[Taint(key="gpu")]), "taints_add[0].effect: is 0, expected"),
         (
@@ -121,10 +121,10 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             StackSpec(name="shop", services=[publishing("a", host(80)), publishing("b", host(80))]),
             "",
         ),
-        (StackSpec(name="/"), "name: '/' is not a name"),
+        (StackSpec(name="/"), "name: '/' is not a valid name"),
         (
             StackSpec(name="shop", services=[service_spec("a"), service_spec("a")]),
-            "services: 'a' is there twice",
+            "services: has a duplicate 'a'",
         ),
         (
             StackSpec(name="shop", services=[working_in("x")]),
@@ -138,10 +138,13 @@ def publishing(name: str, *ports: PortConfig) -> ServiceSpec:
             StackSpec(name="shop", configs=[ConfigSpec(name="c", data=b"x" * 600_000)]),
             "configs[c].data: has 600000 bytes",
         ),
-        (StackSpec(name="shop", secrets=[SecretSpec(name="")]), "secrets[].name: '' is not a name"),
+        (
+            StackSpec(name="shop", secrets=[SecretSpec(name="")]),
+            "secrets[].name: '' is not a valid name",
+        ),
         (
             StackSpec(name="shop", services=[publishing("a", mesh(80)), publishing("b", host(80))]),
-            "services[b].endpoint.ports: publishes 80/tcp as a does",
+            "services[b].endpoint.ports: publishes 80/tcp, which a already publishes",
         ),
         (
             StackSpec(name="shop", services=[depending("a", "b"), depending("b", "a")]),

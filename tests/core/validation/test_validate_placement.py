@@ -67,7 +67,7 @@ def test_what_can_be_done_is_valid(placement: Placement) -> None:
         (Placement(affinity=[near("")]), "affinity[0]: has neither a service nor labels"),
         (
             Placement(anti_affinity=[near("db", labels={"a": "b"})]),
-            "anti_affinity[0]: has both a service and labels, expected one of them",
+            "anti_affinity[0]: has both a service and labels, expected exactly one of them",
         ),
         (
             Placement(affinity=[near("db", topology_key="zone")]),
@@ -76,7 +76,7 @@ def test_what_can_be_done_is_valid(placement: Placement) -> None:
         (Placement(affinity=[near("db", weight=101)]), "affinity[0].weight: is 101"),
         (
             Placement(affinity=[near("db")], anti_affinity=[near("x"), near("db")]),
-            "anti_affinity[1]: is required, and the affinity to the same is, too",
+            "anti_affinity[1]: contradicts an identical required affinity",
         ),
         (
             Placement(topology_spread=[TopologySpread(topology_key="node.labels.zone")]),
@@ -86,23 +86,26 @@ def test_what_can_be_done_is_valid(placement: Placement) -> None:
             Placement(topology_spread=[TopologySpread(max_skew=1)]),
             "topology_spread[0].topology_key: is '', expected one of",
         ),
-        (Placement(topology_spread=[ZONES, ZONES]), "topology_spread: 'node.labels.zone' is there"),
+        (
+            Placement(topology_spread=[ZONES, ZONES]),
+            "topology_spread: has a duplicate 'node.labels.zone'",
+        ),
         (
             tolerating(operator=TOLERATION_OPERATOR_EXISTS, value="x"),
-            "tolerations[0].value: is 'x', expected none with exists",
+            "tolerations[0].value: must be empty when the operator is exists",
         ),
-        (tolerating(), "tolerations[0].key: is empty, expected a taint's key"),
+        (tolerating(), "tolerations[0].key: is empty, expected a taint key"),
         (tolerating(key="a b"), "tolerations[0].key: is 'a b'"),
         (tolerating(key="a", effect=9), "tolerations[0].effect: is 9"),
         (tolerating(key="a", operator=9), "tolerations[0].operator: is 9"),
         (
             tolerating(key="a", effect=TAINT_EFFECT_NO_SCHEDULE, stay_s=1),
-            "tolerations[0].stay_s: is given, expected the effect no-execute",
+            "tolerations[0].stay_s: is only allowed with the effect no-execute",
         ),
         (tolerating(key="a", stay_s=-1), "tolerations[0].stay_s: is -1 s"),
     ],
 )
-def test_a_fault_names_its_field_and_what_was_expected(placement: Placement, fault: str) -> None:
+def test_an_error_names_its_field_and_what_was_expected(placement: Placement, fault: str) -> None:
     spec = service_spec()
     spec.task.placement.CopyFrom(placement)
     with pytest.raises(InvalidInput) as refused:
@@ -114,5 +117,5 @@ def test_a_service_that_runs_on_every_node_cannot_be_balanced() -> None:
     spec = service_spec()
     getattr(spec, "global").SetInParent()
     spec.task.placement.topology_spread.append(ZONES)
-    with pytest.raises(InvalidInput, match="topology_spread: is given, and the service runs on"):
+    with pytest.raises(InvalidInput, match="topology_spread: is not allowed for global services"):
         validate_service(spec)

@@ -57,24 +57,24 @@ def mounted(mount: Mount) -> Change:
 
 
 TCP = TcpAction(port=80)
-FAULTS: dict[str, tuple[Change, str]] = {
+INVALID: dict[str, tuple[Change, str]] = {
     "no container": (lambda t: t.ClearField("containers"), "task.containers: is empty"),
     "no name": (
         lambda t: t.containers[1].ClearField("name"), "task.containers[1].name: is empty"),
     "one name twice": (
         lambda t: setattr(t.init_containers[0], "name", "log"),
-        "task.containers: 'log' is there twice"),
+        "task.containers: has a duplicate 'log'"),
     "too many": (
         lambda t: [t.containers.add(name=f"c{n}", image="i") for n in range(40)],
-        "task.containers: are 43, expected 32 at most"),
+        "task.containers: has 43 entries, expected at most 32"),
     "a restart that is none": (
         lambda t: setattr(t, "container_restart", 9), "task.container_restart: is 9"),
     "a probe of an init container": (
         lambda t: t.init_containers[0].readiness_probe.CopyFrom(Probe(tcp_socket=TCP)),
-        "task.init_containers[0].readiness_probe: is given, expected none"),
+        "task.init_containers[0].readiness_probe: is not allowed for init containers"),
     "a health check of one": (
         lambda t: t.init_containers[0].health_check.CopyFrom(HealthCheck(test=["CMD", "x"])),
-        "task.init_containers[0].health_check: is given, expected none"),
+        "task.init_containers[0].health_check: is not allowed for init containers"),
     "a probe without an action": (
         probed(Probe()), "task.containers[0].readiness_probe: has no action"),
     "no command": (
@@ -95,15 +95,15 @@ FAULTS: dict[str, tuple[Change, str]] = {
         probed(Probe(tcp_socket=TCP, failure_threshold=5000)), "failure_threshold: is 5000"),
     "successes of a liveness probe": (
         probed(Probe(tcp_socket=TCP, success_threshold=2), "liveness_probe"),
-        "task.containers[0].liveness_probe.success_threshold: is 2, expected 1 but for readiness"),
+        "task.containers[0].liveness_probe.success_threshold: is 2, expected 1 for startup"),
     "a grace of readiness": (
-        probed(Probe(tcp_socket=TCP, grace_s=2)), "readiness_probe.grace_s: is 2, expected none"),
+        probed(Probe(tcp_socket=TCP, grace_s=2)), "readiness_probe.grace_s: is not allowed"),
     "a hook without an action": (
         lambda t: t.containers[0].pre_stop.CopyFrom(Hook()),
         "task.containers[0].pre_stop: has no action"),
     "a nameless ephemeral volume": (
         mounted(Mount(type=MOUNT_TYPE_EPHEMERAL, target="/x")),
-        "task.containers[0].mounts[0].source: '' is not a name"),
+        "task.containers[0].mounts[0].source: '' is not a valid name"),
     "a size of what is on disk": (
         mounted(Mount(type=MOUNT_TYPE_EPHEMERAL, source="x", target="/x", tmpfs_bytes=5)),
         "task.containers[0].mounts[0].tmpfs_bytes: is 5"),
@@ -118,7 +118,7 @@ FAULTS: dict[str, tuple[Change, str]] = {
                 limits=Resources(nano_cpus=10**9),
             )
         ),
-        "task.containers[2].reservations.nano_cpus: reserves 2000000000 but limits to 1000000000"),
+        "task.containers[2].reservations.nano_cpus: is 2000000000, more than the limit of 1000000000"),
     "a container that reserves more than its limit": (
         lambda t: t.containers[1].MergeFrom(
             ContainerSpec(
@@ -130,8 +130,8 @@ FAULTS: dict[str, tuple[Change, str]] = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize(("change", "fault"), FAULTS.values(), ids=FAULTS.keys())
-def test_a_fault_names_its_field_and_what_was_expected(change: Change, fault: str) -> None:
+@pytest.mark.parametrize(("change", "fault"), INVALID.values(), ids=INVALID.keys())
+def test_an_error_names_its_field_and_what_was_expected(change: Change, fault: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         validate_service(pod(change))
     assert fault in refused.value.message

@@ -42,7 +42,7 @@ def doing(**what: object) -> RouteSpec:
     return asked(filters=[HttpFilter(**what)])  # type: ignore[arg-type]
 
 
-def faults_of(spec: RouteSpec) -> str:
+def errors_of(spec: RouteSpec) -> str:
     faults = Faults()
     check_route(spec, faults)
     try:
@@ -69,7 +69,7 @@ def faults_of(spec: RouteSpec) -> str:
     ids=range(10),
 )
 def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
-    assert faults_of(spec) == ""
+    assert errors_of(spec) == ""
 
 
 @pytest.mark.parametrize(
@@ -85,15 +85,18 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
         (asked(HttpMatch(clients=["10.0.0.1/8"])), "matches[0].clients: '10.0.0.1/8' is no range"),
         (asked(HttpMatch(methods=["G T"])), "matches[0].methods: has 'G T'"),
         (asked(HttpMatch(headers=[HeaderMatch()])), "matches[0].headers[0].name: has ''"),
-        (asked(backends=[RouteBackend(service="w")]), "backends[0].port: is 0, expected a port"),
-        (asked(tls=RouteTls(acme=True)), "tls.acme: is asked for, expected a host"),
+        (
+            asked(backends=[RouteBackend(service="w")]),
+            "backends[0].port: is 0, expected either a port",
+        ),
+        (asked(tls=RouteTls(acme=True)), "tls.acme: requires a host"),
         (
             asked(HttpMatch(hosts=["*.a.example"]), tls=RouteTls(acme=True)),
-            "tls.acme: is asked for '*.a.example'",
+            "tls.acme: cannot issue a certificate for '*.a.example'",
         ),
         (doing(strip_prefix="api"), "filters[0].strip_prefix: is 'api'"),
         (doing(basic_auth=BasicAuth(users=["ann:hunter2"])), "filters[0].basic_auth.users[0]: of"),
-        (doing(redirect=Redirect()), "filters[0].redirect: has neither or both"),
+        (doing(redirect=Redirect()), "filters[0].redirect: must have exactly one"),
         (
             asked(HttpMatch(path="((a{999}){999}){999}", path_match=PATH_MATCH_REGEX)),
             "cannot be used",
@@ -103,12 +106,12 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
         (doing(headers=HeaderChange(response={"a": "b\r\nc: d"})), "has a control character in a"),
         (doing(rate_limit=RateLimit()), "filters[0].rate_limit.average: is 0"),
         (doing(ip_allow_list=IpAllowList()), "filters[0].ip_allow_list.ranges: is empty"),
-        (asked(filters=[HttpFilter()]), "filters[0]: says nothing"),
+        (asked(filters=[HttpFilter()]), "filters[0]: is empty"),
         (asked(policy=BackendPolicy(sticky_cookie="a b")), "policy.sticky_cookie: has 'a b'"),
         (asked(*[HttpMatch()] * 257), "matches: has 257 entries, expected at most 256"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_what_cannot_is_refused_by_the_name_of_its_field(spec: RouteSpec, fault: str) -> None:
-    assert fault in faults_of(spec)
-    assert "hunter2" not in faults_of(spec), "a password is not repeated"
+    assert fault in errors_of(spec)
+    assert "hunter2" not in errors_of(spec), "a password is not repeated"
