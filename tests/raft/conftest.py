@@ -1,4 +1,4 @@
-"""Nothing in these tests may unpickle anything."""
+"""Fails any Raft test that unpickles data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One member whose peers are played by the test: what it hears is given, what it says is kept."""
+"""A single Raft member whose peers are scripted by the test. Its outgoing frames are recorded."""
 
 from __future__ import annotations
 

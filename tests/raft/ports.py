@@ -1,4 +1,4 @@
-"""Addresses that nobody listens on."""
+"""Finds unused local addresses."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""pysyncobj as it is, with messages delivered by hand: what it does without our replacements.
+"""Unmodified pysyncobj with manual message delivery, for demonstrating its defects.
 
-Each member runs a private copy of the module on the time of its `Stock`; nothing happens that
-a test does not say. What it would pickle is written as a Python literal.
+Each member runs a private copy of the module on its `Stock`'s clock, driven only by the test.
+Pickle is replaced by Python literals.
 """
 
 from __future__ import annotations

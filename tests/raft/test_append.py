@@ -1,4 +1,4 @@
-"""An append adds what is missing, replaces what differs, and takes back nothing that matches."""
+"""An append adds missing entries and replaces conflicting ones, but keeps matching ones."""
 
 from __future__ import annotations
 

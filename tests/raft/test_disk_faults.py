@@ -1,4 +1,4 @@
-"""A full disk passes, a broken one ends the process, and neither loses what was promised."""
+"""A full disk is temporary and a failed disk is fatal. Neither loses acknowledged writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What comes from outside is looked over before anybody acts on it."""
+"""Received frames are validated before they are processed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What importing the log does to the rest of the process: nothing."""
+"""Importing the Raft package has no side effects on the process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kernel syncs files beside the loop, and says so to whoever waits."""
+"""Asynchronous fdatasync through Linux AIO."""
 
 from __future__ import annotations
 

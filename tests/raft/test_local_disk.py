@@ -1,4 +1,4 @@
-"""A real directory keeps what it was told to keep."""
+"""LocalDisk on a real file system."""
 
 from __future__ import annotations
 

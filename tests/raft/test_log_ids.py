@@ -1,4 +1,4 @@
-"""A member that lost its disk has forgotten what it promised: nothing it says counts."""
+"""A member that lost its disk is ignored until it is removed and rejoins."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Managers come and go one at a time, and the log goes with them."""
+"""Single-server membership changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a cluster of managers promises, whatever happens to some of them."""
+"""The safety and liveness guarantees of a Raft cluster under faults."""
 
 from __future__ import annotations
 

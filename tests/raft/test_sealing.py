@@ -1,4 +1,4 @@
-"""What a manager writes tells nothing to who has the disk alone."""
+"""Encryption at rest: log and snapshot files reveal nothing without the key."""
 
 from __future__ import annotations
 

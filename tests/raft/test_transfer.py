@@ -1,4 +1,4 @@
-"""A snapshot travels in pieces, and goes on where it was when something broke."""
+"""Snapshots are sent in chunks, and interrupted transfers resume."""
 
 from __future__ import annotations
 

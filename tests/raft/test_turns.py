@@ -1,4 +1,4 @@
-"""Turns are one at a time, and the first that fails is the last."""
+"""Steps run one at a time and stop after the first failure."""
 
 from __future__ import annotations
 

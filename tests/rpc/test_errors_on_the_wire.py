@@ -175,7 +175,7 @@ async def test_no_answer_in_time_is_timed_out(tmp_path: Path) -> None:
 
 async def test_a_call_that_is_unknown_there_speaks_of_versions(tmp_path: Path) -> None:
     async with raising(tmp_path / "s", NoLeader("")) as channel:
-        with pytest.raises(WrongState, match="does not know") as caught, errors_from_the_wire():
+        with pytest.raises(WrongState, match="does not support") as caught, errors_from_the_wire():
             await channel.unary_unary("/test.Raising/Newer")(b"")
     assert "same version" in caught.value.remedy
 

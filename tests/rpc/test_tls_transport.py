@@ -1,4 +1,4 @@
-"""TLS in one layer: what is written arrives whole and in order, and every end is told."""
+"""The TLS transport delivers data in order and reports every disconnect."""
 
 from __future__ import annotations
 

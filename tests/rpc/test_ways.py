@@ -1,4 +1,4 @@
-"""The ways to other machines, tried on the loopback device."""
+"""Port and path MTU probes on the loopback interface."""
 
 from __future__ import annotations
 

@@ -105,6 +105,6 @@ def test_a_reference_that_nothing_fits_is_not_found(reference: str) -> None:
 
 
 def test_a_prefix_of_several_ids_is_ambiguous_and_names_them() -> None:
-    with pytest.raises(Ambiguous, match="beginning of 2 service ids") as raised:
+    with pytest.raises(Ambiguous, match="matches 2 service ids") as raised:
         services(abc1="a", abc2="b").resolve("abc")
     assert "abc1, abc2" in raised.value.remedy

@@ -234,7 +234,7 @@ class Segments:
 
     @property
     def newest_number(self) -> int:
-        """The number of the last file; 0 when there is none yet."""
+        """The number of the last segment, or 0 if there is none."""
         return self._segments[-1].number if self._segments else 0
 
     def _current(self) -> tuple[_Open, _Segment]:

@@ -1,4 +1,4 @@
-"""Nothing is allowed but what a rule of a bound role says."""
+"""RBAC allows only what a rule of a bound role permits."""
 
 from __future__ import annotations
 

@@ -264,7 +264,7 @@ def test_what_can_be_done_is_valid(change: Callable[[ServiceSpec], object]) -> N
             lambda s: s.task.reservations.generic.update({"a b": 1}),
             "task.reservations.generic: 'a b' is not a valid name",
         ),
-        (lambda s: s.task.limits.generic.update(gpu=1), "task.limits.generic: has gpu, expected"),
+        (lambda s: s.task.limits.generic.update(gpu=1), "task.limits.generic: cannot limit gpu"),
         (lambda s: setattr(s.task.restart, "delay_s", -1), "task.restart.delay_s: is -1 s"),
         (lambda s: setattr(s.task.restart, "condition", 9), "task.restart.condition: is 9"),
         (

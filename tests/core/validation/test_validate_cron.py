@@ -50,8 +50,8 @@ def test_what_can_be_done_is_valid(change: Change) -> None:
             "job.mode: is not a job mode, expected replicated_job",
         ),
         (lambda s: s.job.ClearField("replicated_job"), "job.mode: is not a job mode"),
-        (lambda s: setattr(s.job, "name", "mine"), "job.name: is 'mine', expected none"),
-        (lambda s: s.job.endpoint.ports.add(target=80), "job.endpoint.ports: is given"),
+        (lambda s: setattr(s.job, "name", "mine"), "job.name: is not allowed"),
+        (lambda s: s.job.endpoint.ports.add(target=80), "job.endpoint.ports: is not allowed"),
         (
             lambda s: setattr(s.job.task.containers[0], "image", ""),
             "job.task.containers[0].image: is empty",

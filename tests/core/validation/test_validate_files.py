@@ -66,7 +66,10 @@ def source(**fields: object) -> EnvironmentSource:
     [
         (source(variable="X"), r"environment_from\[0\].source: is missing"),
         (source(config=FileReference(name="a"), variable="A=B"), "variable: is 'A=B'"),
-        (source(config=FileReference(name="a"), variable="A", prefix="B"), "prefix: is given"),
+        (
+            source(config=FileReference(name="a"), variable="A", prefix="B"),
+            "prefix: cannot be combined",
+        ),
         (
             source(secret=FileReference(name="a", key="k")),
             "variable: is required when a key is selected",

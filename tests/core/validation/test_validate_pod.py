@@ -118,7 +118,8 @@ INVALID: dict[str, tuple[Change, str]] = {
                 limits=Resources(nano_cpus=10**9),
             )
         ),
-        "task.containers[2].reservations.nano_cpus: is 2000000000, more than the limit of 1000000000"),
+        "task.containers[2].reservations.nano_cpus: is 2000000000, "
+        "more than the limit of 1000000000"),
     "a container that reserves more than its limit": (
         lambda t: t.containers[1].MergeFrom(
             ContainerSpec(
@@ -126,7 +127,7 @@ INVALID: dict[str, tuple[Change, str]] = {
                 limits=Resources(memory_bytes=1 << 30),
             )
         ),
-        "task.containers[1].reservations.memory_bytes: reserves"),
+        "task.containers[1].reservations.memory_bytes: is 2147483648, more than"),
 }  # fmt: skip
 
 

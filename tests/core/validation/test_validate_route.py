@@ -95,7 +95,10 @@ def test_what_can_be_done_is_taken(spec: RouteSpec) -> None:
             "tls.acme: cannot issue a certificate for '*.a.example'",
         ),
         (doing(strip_prefix="api"), "filters[0].strip_prefix: is 'api'"),
-        (doing(basic_auth=BasicAuth(users=["ann:hunter2"])), "filters[0].basic_auth.users[0]: of"),
+        (
+            doing(basic_auth=BasicAuth(users=["ann:hunter2"])),
+            "filters[0].basic_auth.users[0]: has an invalid entry",
+        ),
         (doing(redirect=Redirect()), "filters[0].redirect: must have exactly one"),
         (
             asked(HttpMatch(path="((a{999}){999}){999}", path_match=PATH_MATCH_REGEX)),
