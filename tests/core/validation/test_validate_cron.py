@@ -66,5 +66,5 @@ def test_what_cannot_be_done_is_refused(change: Change, fault: str) -> None:
 
 
 def test_an_update_does_not_rename() -> None:
-    with pytest.raises(InvalidInput, match="name: is 'weekly', expected 'nightly' as before"):
+    with pytest.raises(InvalidInput, match="name: cannot change from 'nightly' to 'weekly'"):
         validate_cron_job_update(cron_job_spec(), cron_job_spec("weekly"))
