@@ -1,4 +1,4 @@
-"""One member whose peers are played by the test: what it hears is given, what it says is kept."""
+"""A single Raft member whose peers are scripted by the test. Its outgoing frames are recorded."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ MEMBERS = {name: f"{name}:4242" for name in "abc"}
 
 
 class Wiretap:
-    """Implements `seams.PeerNetwork`: every peer is linked, and whatever is said is kept."""
+    """Implements `interfaces.PeerNetwork`: every peer is linked, and whatever is said is kept."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[str, RaftFrame]] = []

@@ -25,7 +25,7 @@ def test_detects_a_follower_that_truncates_committed_entries(
         return append, append.last_index
 
     monkeypatch.setattr(follower, "without_truncation", as_it_is)
-    no_seed_holds_them_all("would undo committed entry")
+    no_seed_holds_them_all("would truncate committed entry")
 
 
 def test_detects_a_log_that_reports_unsynced_entries_as_durable(

@@ -3,7 +3,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from swarmpy.errors import Conflict, NotFound
-from swarmpy.pb.transaction_pb2 import Transaction
+from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.store import TRANSACTIONS_REMEMBERED, Store
 from swarmpy.store.transaction import Editor
 from swarmpy.testing.builders import node, service, task
@@ -60,7 +60,7 @@ async def test_a_commit_fills_in_version_and_times(store: Store) -> None:
     assert created.slot == 1, "the row that somebody holds was written to"
 
 
-async def test_what_an_editor_reads_includes_what_it_wrote(store: Store) -> None:
+async def test_what_a_transaction_reads_includes_what_it_wrote(store: Store) -> None:
     await create_task(store)
     async with store.update() as tx:
         with tx.tasks.edit("t1") as row:
@@ -145,7 +145,7 @@ async def decide_late(
 @pytest.mark.parametrize("there", [False, True], ids=["absent", "present"])
 @pytest.mark.parametrize("decide", [edit_t1, delete_t1, create_t1, check_t1])
 @pytest.mark.parametrize("sooner", [edit_t1, delete_t1, create_t1])
-async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
+async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_reported(
     consensus: LoneConsensus,
     there: bool,
     decide: Callable[[Editor], None],
@@ -156,7 +156,7 @@ async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
     store, other = consensus.new_store(), consensus.new_store()
     if there:
         await create_task(store)
-    with pytest.raises(Conflict, match="tasks/t1 changed while") as conflict:
+    with pytest.raises(Conflict, match="tasks/t1 was modified concurrently") as conflict:
         await decide_late(store, decide, lambda: commit(other, sooner))
     assert conflict.value.fields == {"table": "tasks", "id": "t1"}
     assert store.view.nodes.find("n1") is None
@@ -164,7 +164,7 @@ async def test_a_stale_transaction_is_dropped_whole_and_its_proposer_told(
     assert ("t1" in store.view.tasks) == (sooner is not delete_t1)
 
 
-async def test_a_conflict_is_told_to_its_proposer_alone(consensus: LoneConsensus) -> None:
+async def test_a_conflict_is_reported_to_its_proposer_alone(consensus: LoneConsensus) -> None:
     store, other = consensus.new_store(), consensus.new_store()
     await create_task(store)
     with pytest.raises(Conflict):
@@ -204,7 +204,7 @@ async def test_a_transaction_that_is_proposed_twice_applies_once(
 async def test_a_dropped_transaction_stays_dropped_when_it_comes_again(
     store: Store, consensus: LoneConsensus
 ) -> None:
-    stale = Transaction(id="retried")
+    stale = TransactionEntry(id="retried")
     stale.changes.task.append(task("t1"))
     stale.checks.add(table="nodes", id="n1", version=3)
     await consensus.propose(stale.SerializeToString())
@@ -218,5 +218,5 @@ async def test_the_memory_of_transactions_is_bounded(
     store: Store, consensus: LoneConsensus
 ) -> None:
     for number in range(TRANSACTIONS_REMEMBERED + 10):
-        store.apply(number + 1, Transaction(id=str(number)).SerializeToString())
+        store.apply(number + 1, TransactionEntry(id=str(number)).SerializeToString())
     assert len(store._recent) == TRANSACTIONS_REMEMBERED
