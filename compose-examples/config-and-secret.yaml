@@ -1,4 +1,4 @@
-# A page from a config and a password from a secret, both shown to the container as files.
+# A page from a config and a password from a secret, both mounted as files.
 #   PASSWORD=letmein swarmpy stack deploy -c compose-examples/config-and-secret.yaml page
 #   curl http://127.0.0.1:8082
 services:

@@ -1,4 +1,4 @@
-# A web page beside a key-value store that keeps its data in a volume of one node.
+# A web page and a key-value store that keeps its data in a node-local volume.
 #   swarmpy stack deploy -c compose-examples/counter.yaml counter
 #   curl http://127.0.0.1:8081
 #   printf 'SET color blue\n' | nc 127.0.0.1 6379

@@ -1,4 +1,4 @@
-# A job that runs every minute, one run at a time; the last three that worked are kept.
+# A job that runs every minute, one run at a time. The last three successful runs are kept.
 #   swarmpy stack deploy -c compose-examples/cron.yaml cron
 #   swarmpy cronjob runs cron_date
 #   swarmpy cronjob run cron_date

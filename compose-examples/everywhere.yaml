@@ -1,4 +1,4 @@
-# One task on every node, as monitoring agents want it; a new node gets one as it joins.
+# A global service, such as a monitoring agent: one task on every node, including new ones.
 #   swarmpy stack deploy -c compose-examples/everywhere.yaml everywhere
 #   swarmpy service ps everywhere_agent
 #   swarmpy service logs everywhere_agent

@@ -1,5 +1,5 @@
-# The same page where there is no container engine: tasks are plain processes of the node.
-# A process finds its port in PORT.
+# hello.yaml without a container engine: tasks run as plain processes on the node.
+# Each process reads its port from the variable PORT.
 #   swarmpy stack deploy -c compose-examples/hello-process.yaml hello
 services:
   web:

@@ -1,4 +1,4 @@
-# Three replicas of a web page, answering on port 8080 of every node.
+# Three replicas of a web page, published on port 8080 of every node.
 #   swarmpy stack deploy -c compose-examples/hello.yaml hello
 #   curl http://127.0.0.1:8080
 services:

@@ -1,6 +1,6 @@
-# One host and three services: nothing is published, and every node answers on port 80.
+# Three services behind one hostname. Every node routes port 80; no port is published.
 #   swarmpy stack deploy -c compose-examples/ingress.yaml shop
-#   curl -H 'Host: shop.example' http://127.0.0.1/         nine of ten times version 1
+#   curl -H 'Host: shop.example' http://127.0.0.1/         version 1 for 90% of requests
 #   curl -H 'Host: shop.example' http://127.0.0.1/api
 #   swarmpy ingress explain shop.example/api
 services:
@@ -15,7 +15,7 @@ services:
     image: ${HELLO_IMAGE:-swarmpy/hello:1}
     environment: {GREETING: "hello, api"}
     deploy:
-      labels:                                  # Traefik's labels mean the same
+      labels:                                  # Traefik's labels also define routes
         - traefik.http.routers.api.rule=Host(`shop.example`) && PathPrefix(`/api`)
         - traefik.http.routers.api.middlewares=plain
         - traefik.http.middlewares.plain.stripprefix.prefixes=/api

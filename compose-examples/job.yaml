@@ -1,4 +1,4 @@
-# Work that ends: five tasks, each to its successful end; a failed one is tried again twice.
+# A job of five tasks that run to completion. A failed task is retried twice.
 #   swarmpy stack deploy -c compose-examples/job.yaml job
 #   swarmpy service ps job_sums
 services:

@@ -1,12 +1,12 @@
-# Two containers that share a volume and localhost, after one that prepares it: what one of them writes
-# the other serves, and a container that crashes or hangs is restarted in place.
+# A pod with an init container and two containers that share a volume and localhost. One writes a
+# page and the other serves it. A container that crashes or hangs is restarted in place.
 #   swarmpy stack deploy -c compose-examples/pod.yaml news
 services:
   web:
     image: ${HELLO_IMAGE:-swarmpy/hello:1}
     entrypoint: ["httpd", "-f", "-p", "8080", "-h", "/pages"]
     ports: ["8085:8080"]
-    stop_grace_period: 1s                # this web server takes no heed of the stop signal
+    stop_grace_period: 1s                # this web server ignores the stop signal
     volumes: [{type: ephemeral, source: pages, target: /pages}]
     x-swarmpy:
       container_restart: always

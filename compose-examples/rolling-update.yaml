@@ -1,5 +1,5 @@
-# An update that nobody notices: one new replica becomes healthy before an old one goes, and a
-# version that does not stay well is rolled back.
+# A zero-downtime update: each new replica becomes healthy before an old one stops, and a
+# version that does not stay healthy is rolled back.
 #   swarmpy stack deploy -c compose-examples/rolling-update.yaml shop
 #   HELLO_IMAGE=swarmpy/hello:2 swarmpy stack deploy -c compose-examples/rolling-update.yaml shop
 services:

@@ -1,4 +1,4 @@
-# Three key-value stores with names that last, each with data of its own: db-0, db-1 and db-2.
+# Three key-value stores with stable names (db-0, db-1, db-2) and a volume each.
 #   swarmpy stack deploy -c compose-examples/stateful.yaml stateful
 #   swarmpy service ps stateful_db; swarmpy volume ls
 #   swarmpy task exec stateful_db-0 hostname
