@@ -1,10 +1,9 @@
-"""What reading 1,000 services takes: a Compose file, and manifests of Kubernetes.
+"""Measures loading 1,000 services from a Compose file and from Kubernetes manifests.
 
     .venv/bin/python bench/manifests.py      prints CPU milliseconds, the best of ROUNDS
 
-Reading is all until the request could be sent: YAML with places, every key looked at, specs, and
-the checks that the managers make, too. Beside it stands what PyYAML needs to make plain dicts of
-the same text (`safe_load_all`, in Python).
+Loading covers YAML parsing with source positions, building specs and validation. The baseline is
+PyYAML's pure-Python `safe_load_all` on the same text.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""How many questions a node's name server answers, and how late, beside a busy control loop.
+"""Measures the throughput and latency of a node's DNS server next to a busy control loop.
 
-    .venv/bin/python bench/names.py            prints questions/s and milliseconds
+    .venv/bin/python bench/names.py            prints queries/s and milliseconds
 
-`loop` serves on the loop that decides, `thread` on one of its own. Each is asked by another process
-while the deciding loop is idle, then while it thinks for STALL_MS at a time, half of the time.
+`loop` serves on the control loop and `thread` on a separate one. Another process sends queries
+while the control loop is idle, then while it blocks for STALL_MS at a time, half of the time.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ GATEWAY, CLIENT, PORT = "127.9.255.254", "127.9.0.11", 5399
 SERVICES, TASKS = 1000, 10
 SECONDS = 3.0
 WINDOW = 32
-"""Questions on their way at once, where as many as possible are asked."""
+"""Concurrent queries in the throughput test."""
 STALL_MS = 20
 
 
@@ -58,7 +58,7 @@ def book() -> Book:
 
 
 def ask(results: multiprocessing.Queue[tuple[float, list[float]]]) -> None:
-    """Flood for a while, then ask one question after the other."""
+    """Measure throughput under a flood of queries, then the latency of sequential ones."""
     queries = [dns.message.make_query(f"web{n}.shop", "A").to_wire() for n in range(SERVICES)]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(2)
@@ -98,7 +98,7 @@ async def measured(what: str, *, busy: bool) -> None:
         await asyncio.sleep(STALL_MS / 1000)
     rate, waits = results.get()
     p50, p99 = waits[len(waits) // 2], waits[len(waits) * 99 // 100]
-    print(f"{what:28} {rate:8.0f} questions/s   p50 {p50:6.2f} ms   p99 {p99:6.2f} ms", flush=True)
+    print(f"{what:28} {rate:8.0f} queries/s   p50 {p50:6.2f} ms   p99 {p99:6.2f} ms", flush=True)
 
 
 async def main() -> None:
@@ -123,12 +123,12 @@ async def main() -> None:
                 await _both(where)
                 running.cancel()
                 await asyncio.gather(running, return_exceptions=True)
-    print(f"a book of {SERVICES} services x {TASKS} tasks: {made_ms:.1f} ms")
+    print(f"a zone of {SERVICES} services x {TASKS} tasks: {made_ms:.1f} ms")
 
 
 async def _both(where: str) -> None:
     await measured(f"{where}, idle", busy=False)
-    await measured(f"{where}, thinking half the time", busy=True)
+    await measured(f"{where}, busy half the time", busy=True)
 
 
 if __name__ == "__main__":

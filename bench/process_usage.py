@@ -1,4 +1,4 @@
-"""What Linux says about a process."""
+"""Reads a process's CPU time, memory and children from /proc."""
 
 from __future__ import annotations
 
@@ -21,6 +21,6 @@ def rss_mb(pid: int) -> float:
 
 
 def children(pid: int | None = None) -> list[int]:
-    """Return the living processes that one has started, the oldest first; without: this one."""
+    """Return the child pids of `pid` (default: this process), oldest first."""
     pid = pid or os.getpid()
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

@@ -1,9 +1,9 @@
-"""How long the loop stands still while a snapshot of many tasks is taken, sealed and written.
+"""Measures event loop stalls while a large snapshot is serialized, encrypted and written.
 
     python bench/raft_snapshot.py [--tasks 100000] [--directory DIR]
 
-A heartbeat on the same loop notes its longest gap: that is the pause that Raft feels. The first
-row is the loop with nothing to do, the last one the state made in one go, for comparison.
+A heartbeat on the same loop records its longest gap, which is the pause that Raft sees. For
+comparison, the first row is an idle loop and the last serializes the state in one step.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Stall:
 
     clock_s: float = 0.0
     cpu_s: float = 0.0
-    """Of the loop's own thread: what is left when the machine has nothing else to do."""
+    """CPU time of the loop's thread, which excludes delays caused by other processes."""
     took_s: float = 0.0
 
 
@@ -65,7 +65,7 @@ async def beat(stall: Stall) -> None:
 
 
 async def stalled(work: Awaitable[object]) -> Stall:
-    """Return how long some work stopped the loop at a time."""
+    """Return the longest event loop stall during `work`."""
     stall = Stall()
     beating = asyncio.ensure_future(beat(stall))
     await asyncio.sleep(0)
@@ -102,12 +102,12 @@ async def measure(store: Store, directory: Path) -> None:
     async def in_one_go() -> None:
         b"".join(store.as_bytes())
 
-    say("nothing to do", [await stalled(asyncio.sleep(1)) for _ in range(ROUNDS)])
+    say("idle", [await stalled(asyncio.sleep(1)) for _ in range(ROUNDS)])
     written = [await stalled(write(index + 1)) for index in range(ROUNDS)]
     is_met = max(stall.cpu_s for stall in written) * 1000 <= GOAL_MS
     verdict = f"goal {GOAL_MS:g} ms of CPU: {'met' if is_met else 'MISSED'}"
-    say(f"taken, sealed, written: {sizes[0] / 1e6:.0f} MB", written, verdict)
-    say("the state made in one go", [await stalled(in_one_go())])
+    say(f"snapshot written: {sizes[0] / 1e6:.0f} MB", written, verdict)
+    say("serialized in one step", [await stalled(in_one_go())])
 
 
 def main() -> None:

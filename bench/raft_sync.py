@@ -1,8 +1,8 @@
-"""What a sync takes: of a log file that becomes longer, and of one with zeros ahead.
+"""Measures sync latency for a growing log file and for one preallocated with zeros.
 
     python bench/raft_sync.py [DIRECTORY]
 
-Both write the same records in turns, to the disk of DIRECTORY.
+Both files receive the same records alternately, on the disk of DIRECTORY.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
 
 RECORD_BYTES = (300, 5_000, 66_000)
-"""Written at once with 1, 16 and 256 proposals outstanding, about."""
+"""Approximate batch sizes with 1, 16 and 256 concurrent proposals."""
 TURNS = 20
 WRITES = 50
 
@@ -28,7 +28,7 @@ def main() -> None:
     ahead_bytes = RaftSettings().log_ahead_bytes
     with tempfile.TemporaryDirectory(dir=sys.argv[1] if sys.argv[1:] else None) as directory:
         for size in RECORD_BYTES:
-            ways = {"longer": 0, "zeros ahead": ahead_bytes}
+            ways = {"growing": 0, "preallocated": ahead_bytes}
             files = {
                 way: LocalDisk().append_to(Path(directory) / f"{way} {size}", ahead)
                 for way, ahead in ways.items()
@@ -41,7 +41,7 @@ def main() -> None:
 
 
 def _write(file: AppendFile, record: bytes) -> list[float]:
-    """Write and sync so often; return how long each took, in milliseconds."""
+    """Write and sync WRITES times; return each duration in milliseconds."""
     took: list[float] = []
     for _ in range(WRITES):
         began = time.perf_counter()

@@ -1,10 +1,10 @@
-"""Replicas beside Docker Swarm, on one engine: create N, update 10 by 2, kill one; in turns.
+"""Compares creating, updating and replacing replicas with Docker Swarm on one engine.
 
     scripts/bench [--quick]
 
-Prints medians and ratios. Both orchestrators are one node on this machine; times are from the
-request to the moment when the engine (floor), the managers' task states (ours, Swarm) say running.
-Swarm gets --no-resolve-image and no published port, and its monitor period is not counted.
+Prints medians and ratios. Each orchestrator is one local node. Times run from the request until the
+engine (floor) or the managers (ours, Swarm) report the tasks as running. Swarm gets
+--no-resolve-image and no published port, and its monitor period is not counted.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ def until(condition: Callable[[], bool], pause_s: float = 0.02) -> float:
     give_up_at = time.monotonic() + TIMEOUT_S
     while not condition():
         if time.monotonic() > give_up_at:
-            sys.exit("it took longer than two minutes")
+            sys.exit("timed out after two minutes")
         time.sleep(pause_s)
     return time.monotonic()
 
 
 class Floor:
-    """The engine alone, with as many requests at once as serve it best."""
+    """The baseline: the engine alone, at its best request concurrency."""
 
     def __init__(self, engine: docker.DockerClient) -> None:
         self._engine = engine
@@ -182,7 +182,7 @@ class Swarm:
 
 
 def kill_one(engine: docker.DockerClient, label: str, count: int) -> float:
-    """Return the seconds from killing a container until as many run as before."""
+    """Return the seconds from killing a container until its replacement runs."""
 
     def running() -> set[str]:
         return {one["Id"] for one in engine.api.containers(filters={"label": label})}
@@ -200,7 +200,7 @@ def kill_one(engine: docker.DockerClient, label: str, count: int) -> float:
 
 @contextlib.asynccontextmanager
 async def node(host: str) -> AsyncIterator[tuple[Client, int]]:
-    """Give a client of a one-node swarm of ours, and its daemon's process id."""
+    """Yield a client of a one-node SwarmPy swarm, and the daemon's pid."""
     with tempfile.TemporaryDirectory(prefix="swarmpy-bench-") as root:
         state_dir = Path(root) / "node"
         settings = prepare_first(
@@ -228,7 +228,7 @@ async def node(host: str) -> AsyncIterator[tuple[Client, int]]:
 
 
 async def rounds(count: int, measures: dict[str, Timed]) -> dict[str, float]:
-    """Return the median of each measure; they take turns, so that a busy moment meets all."""
+    """Return the median of each measurement. They alternate so that load affects all equally."""
     taken: dict[str, list[float]] = {name: [] for name in measures}
     for _ in range(count):
         for name, measure in measures.items():
@@ -277,7 +277,7 @@ async def run(host: str, *, quick: bool) -> None:
 
 @contextlib.contextmanager
 def bench_engine() -> Iterator[str]:
-    """Give the address of a Docker Engine of our own."""
+    """Start a private Docker Engine and yield its address."""
     root = tempfile.mkdtemp(prefix="swarmpy-bench-engine-")
     scripts = Path(__file__).parents[1] / "scripts"
     environment = {

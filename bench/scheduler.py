@@ -1,9 +1,9 @@
-"""What it costs to find a node for a task, with every kind of filter on.
+"""Measures the CPU time to schedule a task with every kind of filter enabled.
 
     python bench/scheduler.py [--nodes 1000] [--tasks 100000]
 
-The first row is the decision alone (core/schedule), the second the leader's loop: decisions of
-a thousand tasks each, written as transactions and applied. Raft and agents are not in it.
+The first row is the placement decision (core/scheduler). The second is the controller, which also
+writes and applies transactions of 1,000 tasks. Raft and agents are excluded.
 """
 
 from __future__ import annotations
@@ -111,8 +111,8 @@ def main() -> None:
     alone = decision_us(wanted.nodes, wanted.tasks)
     print(f"{wanted.nodes} nodes, {wanted.tasks} tasks; goal {GOAL_US:g} us of CPU a task")
     print(f"  the decision alone   {alone:6.1f} us a task")
-    print(f"  the leader's loop    {in_loop:6.1f} us a task, transactions and all")
-    print(f"  the loop's memory    {peak_bytes / 1e9:6.2f} GB at its peak, all rows included")
+    print(f"  the leader's loop    {in_loop:6.1f} us a task, with transactions")
+    print(f"  the loop's memory    {peak_bytes / 1e9:6.2f} GB at its peak, all objects included")
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
-"""From a call of the API to every agent's assignment: three managers that sync, many agents.
+"""Measures the time from an API call until every agent has its assignments.
 
     python -m bench.control_plane [--agents 1000] [--tasks 10000] [--services 10] [--network]
 
-Managers are daemons as users have them. Agents are a process of their own that holds the
-sessions of all nodes and runs nothing, so that what is measured is the control plane.
+The three managers are real daemons that sync to disk. One more process holds all agent sessions and
+runs no containers, so only the control plane is measured.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ CLUSTER_ADDRESS, API_ADDRESS = "127.0.0.41:2377", "127.0.0.41:2378"
 
 @asynccontextmanager
 async def agents(client: Client, count: int) -> AsyncIterator[asyncio.StreamReader]:
-    """Give what the agents tell, once all of them have a session."""
+    """Yield the agent process's output once every agent has a session."""
     token = (await client.create_token(NODE_ROLE_WORKER, ttl_s=600, uses=count)).secret
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "bench.control_plane.agents"),
@@ -57,7 +57,7 @@ def service(name: str, replicas: int, network: str = "") -> ServiceSpec:
 
 
 async def until_held(told: asyncio.StreamReader, count: int) -> float:
-    """Return when the last of so many tasks came."""
+    """Return the time at which the agents had received `count` tasks."""
     async with asyncio.timeout(PATIENCE_S):
         while True:
             held, at_s = (await told.readline()).split()

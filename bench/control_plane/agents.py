@@ -1,9 +1,9 @@
-"""Many agents in one process: each with a certificate and a session of its own, and no containers.
+"""Simulates many agents in one process, each with its own certificate and session.
 
     python -m bench.control_plane.agents CLUSTER_ADDRESS API_ADDRESS TOKEN COUNT
 
-It writes a line when all have a session, and from then on, whenever nothing has come for a
-while, one with how many tasks they hold and when the last of them came (time.monotonic()).
+Prints a line when all are connected. After each burst of assignments it prints the number of tasks
+and the arrival time of the last one (time.monotonic()).
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 
 AT_ONCE = 16
-"""Joins and handshakes under way."""
+"""Maximum concurrent joins and handshakes."""
 QUIET_S = 0.2
 
 
 class Agents:
-    """What they hold together."""
+    """The sessions and assignments of all agents."""
 
     def __init__(self) -> None:
         self.sessions = 0
@@ -102,7 +102,7 @@ async def main() -> None:
             group.create_task(one_agent(agents, number, cluster, api, token, gate))
         while agents.sessions < int(count):
             await asyncio.sleep(QUIET_S)
-        gc.freeze()  # what a thousand agents are made of stays: looking at it again only costs
+        gc.freeze()  # the agents' objects are long-lived, so collection only costs time
         gc.disable()
         sys.stdout.write("connected\n")
         told = 0.0

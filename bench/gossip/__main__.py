@@ -1,9 +1,8 @@
-"""Gossip in the simulator: the figures of its protocol, with what they are to be.
+"""Measures the gossip protocol in the simulator and checks the results against thresholds.
 
     python -m bench.gossip [--quick] [--only PART]
 
-Virtual time, loss as given, delays of 0.3 to 2 ms, real sizes of messages. The same figures come
-out of every run.
+Uses virtual time, delays of 0.3 to 2 ms and real message sizes. Results are deterministic.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Real agents on loopback, ours and Debian's serf, and what they say of each other."""
+"""Runs SwarmPy and Serf gossip agents on loopback and records their membership events."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ JOIN_S = 60.0
 IDENTITIES = SwarmIdentities()
 
 Told = Callable[[str, str, str, float], None]
-"""(who says it, "alive" or "dead", of whom, when)."""
+"""Called with (observer, "alive" or "dead", subject, time)."""
 
 
 class OurAgent:
@@ -105,7 +105,7 @@ class SerfAgent:
 
 
 class Cluster:
-    """Some agents of one kind, that all know each other once `started`."""
+    """A cluster of agents of one kind. `start` waits for full membership."""
 
     def __init__(
         self, label: str, agents: int, make: Callable[[str, Told], OurAgent | SerfAgent]
@@ -113,7 +113,7 @@ class Cluster:
         self.label = label
         self._started: list[OurAgent | SerfAgent] = []
         self.dead: dict[str, dict[str, float]] = {}
-        """Of whom -> who says so -> since when."""
+        """Dead node -> observer -> time of detection."""
         self.agents = {name: make(name, self._told) for name in (f"n{i:02}" for i in range(agents))}
 
     def _told(self, by: str, kind: str, of: str, now: float) -> None:
@@ -133,7 +133,7 @@ class Cluster:
                     await asyncio.sleep(0.1)
         except TimeoutError:
             known = Counter(len(agent.alive) for agent in self.agents.values())
-            raise SystemExit(f"{self.label}: not all know all: {known}") from None
+            raise SystemExit(f"{self.label}: membership did not converge: {known}") from None
 
     def kill(self, name: str) -> float:
         """Kill -9 an agent; return when."""
@@ -141,7 +141,7 @@ class Cluster:
         return asyncio.get_running_loop().time()
 
     async def known(self, victim: str, by: int, timeout_s: float) -> list[float]:
-        """Return when each of so many learned of a death, in order; [] when not all did."""
+        """Return the sorted times at which `by` agents detected the death; [] on timeout."""
         try:
             async with asyncio.timeout(timeout_s):
                 while len(self.dead.get(victim, {})) < by:

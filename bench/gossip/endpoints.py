@@ -1,4 +1,4 @@
-"""How fast endpoints are known everywhere, and with how many bytes."""
+"""Measures the latency and traffic of endpoint propagation."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from swarmpy.testing.gossip_sim.tasks import endpoint
 WAIT_S = 2.0
 """Between two single updates."""
 QUIET_S = 5.0
-"""Bytes are counted until so long after all know: what comes later counts too."""
+"""Bytes are counted for this long after convergence, to include late retransmissions."""
 
 
 def one_update(size: int, loss: float, goal_s: float, rounds: int) -> None:
-    """One endpoint at a time, put by one node after the other."""
+    """Publish one endpoint at a time, each from a different node."""
     swarm = GossipSwarm(size, 4)
     observer = Observer(swarm)
     swarm.run(3.0)
@@ -38,7 +38,7 @@ def one_update(size: int, loss: float, goal_s: float, rounds: int) -> None:
 
 
 def burst(size: int, updates: int, owners: int, goal_bytes: float | None = None) -> None:
-    """Many endpoints at once, put by so many nodes."""
+    """Publish many endpoints at once from `owners` nodes."""
     swarm = GossipSwarm(size, 5)
     observer = Observer(swarm)
     swarm.run(3.0)

@@ -1,4 +1,4 @@
-"""How soon all tables are one again, after anything."""
+"""Measures how quickly gossip tables converge after faults and partitions."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ CUT_S = 30.0
 
 
 def healing(seeds: int) -> None:
-    """Play so many seeds."""
+    """Run `seeds` random fault schedules."""
     outcomes = [run_gossip_seed(seed) for seed in range(seeds)]
     failed = [outcome.seed for outcome in outcomes if outcome.fault]
     times = [healed_after_s(outcome) for outcome in outcomes if not outcome.fault]
     row(
-        f"{seeds:,} seeds: tables that were not one in 5 s",
+        f"{seeds:,} seeds: tables that did not converge in 5 s",
         f"{len(failed)} {failed[:5] if failed else ''}",
         "0",
         met=not failed,
     )
-    row("  all tables are one, median", f"{part(times, 0.5):.2f} s", "", met=None)
+    row("  convergence time, median", f"{part(times, 0.5):.2f} s", "", met=None)
     row("  the slowest of the seeds", f"{max(times):.2f} s", "<= 5 s", met=max(times) <= 5)
 
 
 def partition(size: int, apart: int, cuts: int) -> None:
-    """Cut some nodes off for a while, tasks changing on both sides."""
+    """Partition `apart` nodes while tasks change on both sides."""
     swarm = GossipSwarm(size, 6)
     tasks = Tasks(swarm)
     swarm.run(3.0)

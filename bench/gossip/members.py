@@ -1,4 +1,4 @@
-"""How fast deaths are known, how often they are false, and what it costs to know nothing new."""
+"""Measures failure detection time, false positives and idle traffic."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 
 APART_S = 1.0
-"""Between a death that all know and the next."""
+"""Pause between a detected failure and the next one."""
 WITHOUT_LIFEGUARD = replace(
     DEFAULT, health_max=0, confirmations=0, tells_suspects=False, mass_fraction=1.0
 )
 
 
 def detection(profile: Profile, name: str, size: int, kills: int, goal_s: float) -> None:
-    """Kill nodes, one after the other, at 5 % loss: their processes first, then whole hosts.
+    """Kill nodes one at a time at 5 % loss: first processes, then whole hosts.
 
-    The goal is held against the median: how soon the first probe meets the dead is chance.
+    The threshold applies to the median because probe targets are random.
     """
     for what, host in (("process", False), ("host", True)):
         swarm = GossipSwarm(size, 1, profile=profile, loss=0.05)
@@ -68,7 +68,7 @@ def false_deaths(size: int, probes: int, loss: float) -> None:
 
 
 def slow_nodes(lag_s: float, seconds: float, seeds: int) -> None:
-    """16 of 100 nodes handle what comes in up to so much later."""
+    """Count false positives while 16 of 100 nodes process messages up to `lag_s` late."""
     plain, ours = (
         sum(_blamed(profile, lag_s, seconds, seed) for seed in range(seeds))
         for profile in (WITHOUT_LIFEGUARD, DEFAULT)
@@ -107,7 +107,7 @@ def paused(profile: Profile, name: str, pause_s: float, goal: str) -> None:
 
 
 def idle(sizes: tuple[int, ...], seconds: float) -> None:
-    """Nothing changes: what each node sends."""
+    """Measure the bytes that each node sends while nothing changes."""
     rates = []
     for size in sizes:
         swarm = GossipSwarm(size, 3)

@@ -1,4 +1,4 @@
-"""What is counted while a simulated swarm runs."""
+"""Collects statistics from a simulated swarm."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ class Observer:
 
     def __init__(self, swarm: GossipSwarm) -> None:
         self.deaths: list[tuple[float, int, int]] = []
-        """(when, who said so, of whom)."""
+        """(time, observer, dead node)."""
         self.suspected: dict[int, float] = {}
-        """Whom, and when first."""
+        """Node -> time at which it was first suspected."""
         self.shown: list[float] = []
-        """When an endpoint was shown somewhere for the first time."""
+        """The times at which a node first saw an endpoint."""
         self._seen: set[tuple[int, str]] = set()
         swarm.watchers.append(self._watch)
 
@@ -39,7 +39,7 @@ class Observer:
 
 
 def part(times: Sequence[float], fraction: float) -> float:
-    """Return when so much of them had happened."""
+    """Return the `fraction` quantile of `times`."""
     ordered = sorted(times)
     return ordered[max(0, math.ceil(len(ordered) * fraction) - 1)]
 

@@ -1,9 +1,10 @@
-"""Real gossip on loopback: `python -m bench.gossip.processes kill|many|stop [--nodes N]`; exit 1
-when a goal is missed.
+"""Measures real gossip processes on loopback; exits with 1 if a threshold is exceeded.
 
-kill: the same node of three clusters is killed at once: ours, ours at lan's pace, Debian's serf.
-stop: a node is stopped for five seconds; nobody may be declared dead.
-many: so many encrypted sockets in this one process: what they cost, and what they wrongly say.
+    python -m bench.gossip.processes kill|many|stop [--nodes N]
+
+- kill: kills the same node in three clusters: the default profile, the lan profile and Serf.
+- stop: pauses a node for five seconds; no node may be declared dead.
+- many: runs N members in this process and reports CPU use and false events.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ async def kill(nodes: int, rounds: int) -> None:
     if shutil.which("serf"):
         clusters.append(Cluster("serf", nodes, SerfAgent))
     else:
-        print("no serf here (apt-get install serf): no ratio")
+        print("serf is not installed (apt-get install serf); skipping the comparison")
     firsts: dict[str, list[float]] = collections.defaultdict(list)
     lasts: dict[str, list[float]] = collections.defaultdict(list)
     async with asyncio.TaskGroup() as tasks:
@@ -90,7 +91,7 @@ def _spread(times: Sequence[float]) -> str:
 
 
 async def stop(nodes: int, rounds: int, profile: str) -> None:
-    """Print how many deaths were told while a node was stopped."""
+    """Print how many deaths were reported while a node was paused."""
     title(f"Real processes, one of {nodes} stopped for {STOP_S:g} s at a time")
     cluster = Cluster(profile, nodes, lambda name, told: OurAgent(name, profile, told))
     async with asyncio.TaskGroup() as tasks:
@@ -154,7 +155,7 @@ async def many(nodes: int, seconds: float) -> None:
 
 
 async def _update(member: Member, seen: dict[str, float]) -> None:
-    """Print how long one endpoint takes to all."""
+    """Print the time for one endpoint to reach all members."""
     at = member.now()
     member.core.put(GossipEndpoint(network_id="net", task_id="t1"), at)
     member.flush()

@@ -1,4 +1,4 @@
-"""What a packet's sealing and opening costs: `python bench/gossip/wire.py`."""
+"""Measures packet encryption and decryption: `python bench/gossip/wire.py`."""
 
 from __future__ import annotations
 

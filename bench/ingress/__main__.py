@@ -35,7 +35,7 @@ from tests.ingress.papers import certificate
 
 
 def table(shown: ServerCertificate, version: int = 1) -> IngressTable:
-    """Each version has another route, and every second one a task less."""
+    """Return a table in which each version has a new route, and even versions one task fewer."""
     routes, pools = [], {}
     asked = TASKS if version % 2 else TASKS[1:]
     for name, path, ports in ((f"r{version}", "/", asked), ("t", "/tunnel", (TUNNEL_PORT,))):
@@ -71,7 +71,7 @@ async def main() -> None:
         if PROGRAM is not None:
             peers.append(stack.enter_context(envoy(work)))
         names = "".join(f"{peer.name:>9}" for peer in peers)
-        print(f"{'CPU for one request, us':38}{names}   a request of theirs costs")
+        print(f"{'CPU for one request, us':38}{names}   relative cost")
         for case in cases:
             await asyncio.to_thread(compare, peers, case, wanted.rounds, wanted.seconds, work)
         if not wanted.only:
@@ -85,7 +85,7 @@ async def main() -> None:
 
 
 def compare(peers: list[Peer], case: Case, rounds: int, seconds: int, work: Path) -> None:
-    """Measure in turns, so that a busy moment of the machine meets all."""
+    """Measure the proxies alternately, so that background load affects all equally."""
     found: dict[str, list[Measured]] = {peer.name: [] for peer in peers}
     for peer in peers:
         measure(peer, case, 1, work)

@@ -1,4 +1,4 @@
-"""A worker with many routes: finding one, its memory, and how soon a changed route is followed.
+"""Measures route lookup, worker memory and update latency with many routes.
 
 `python -m bench.ingress.changes [ROUTES]`
 """
@@ -42,14 +42,14 @@ def row(number: int, service: int) -> Route:
 
 
 def told(number: int, port: int) -> ServiceEndpoints:
-    """Return a service whose only task answers at a port."""
+    """Return a service whose only task listens on `port`."""
     backend = Backend(task_id=f"{number}-{port}", host="127.0.0.1", port=port)
     frontend = Frontend(port=PortConfig(target=80), backends=[backend])
     return ServiceEndpoints(id=f"s{number}", name=f"shop{number}", frontends=[frontend])
 
 
 async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Be a task: say by which port it was reached."""
+    """Act as a backend that responds with its own port."""
     port = writer.get_extra_info("sockname")[1]
     while await reader.readline():
         if not reader.at_eof() and await reader.readuntil(b"\r\n\r\n"):
@@ -57,7 +57,7 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 class Client:
-    """Asks one thing after the other on one connection."""
+    """Sends sequential requests on one connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -71,7 +71,7 @@ class Client:
 
 
 class Node:
-    """What managers tell a node. The first route leads to either of the first two services."""
+    """A node's routes and endpoints. The first route targets one of the first two services."""
 
     def __init__(self, count: int) -> None:
         self._routes = {f"r{number}": row(number, number) for number in range(count)}
@@ -82,12 +82,12 @@ class Node:
         return self._tables.next(self._routes, self._services)
 
     def turn(self, port: int) -> IngressTable:
-        """Have the first route lead to the service that answers at a port."""
+        """Point the first route at the service that listens on `port`."""
         self._routes["r0"] = row(0, TASKS.index(port))
         return self.table()
 
     def move(self, port: int) -> IngressTable:
-        """Have the first service answer at a port."""
+        """Move the first service's task to `port`."""
         self._services[0] = told(0, port)
         return self.table()
 
@@ -95,7 +95,7 @@ class Node:
 async def followed_ms(
     router: HttpRouter, client: Client, change: Callable[[int], IngressTable]
 ) -> list[float]:
-    """Return how long it takes from each of many changes until requests go where it says."""
+    """Return the sorted delays from each change until requests follow it."""
     took = []
     for number in range(1, CHANGES + 1):
         port = TASKS[number % 2]

@@ -1,4 +1,4 @@
-"""What good clients notice of slow ones, and of a change of routes."""
+"""Measures the effect of slow clients and route changes on normal clients."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def slowed_by(peer: Peer, rounds: int) -> float:
 
 
 def _p99_s(peer: Peer, slow_count: int) -> float:
-    """Meanwhile each slow one sends one more byte of a head that never ends."""
+    """Return the p99 latency while each slow client trickles an unfinished request header."""
     address, took = ("127.0.0.1", peer.port), []
     with contextlib.ExitStack() as stack:
         slow = [stack.enter_context(socket.create_connection(address)) for _ in range(slow_count)]

@@ -1,4 +1,4 @@
-"""What is asked of each router, and what it costs."""
+"""Load cases and the measurement of a proxy's CPU time per request."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ request = function()
 end
 """
 ERRORS = (
-    r"(?:connect|read|write|timeout|3xx responses:) (\d+)",  # as wrk tells of them
+    r"(?:connect|read|write|timeout|3xx responses:) (\d+)",  # wrk's output
     r"(\d+) (?:failed|errored)",  # and h2load
 )
 
@@ -68,7 +68,7 @@ class Measured:
 
 
 def cpu_ns(pids: tuple[int, ...]) -> int:
-    """Return what processes have used so far: exact, where ticks are too coarse."""
+    """Return the processes' CPU time from schedstat; clock ticks are too coarse."""
     return sum(
         int(thread.read_text().split()[0])
         for pid in pids
@@ -77,7 +77,7 @@ def cpu_ns(pids: tuple[int, ...]) -> int:
 
 
 def command(peer: Peer, case: Case, seconds: int, work: Path) -> list[str]:
-    """Return what sends the requests."""
+    """Return the load generator's command line."""
     if case.is_tunnel:
         return [sys.executable, "-m", "bench.ingress.tunnel", str(peer.port), str(seconds)]
     scheme, port = ("https", peer.tls_port) if case.is_tls else ("http", peer.port)

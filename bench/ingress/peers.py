@@ -1,4 +1,4 @@
-"""The routers that are compared: each with one core, the same tasks behind it, the same headers."""
+"""Runs the proxies under comparison, each with one core and the same backends and headers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bench.ingress.tunnel import TUNNEL_PORT
 from bench.process_usage import children
 
 CORE = "1"
-"""Where routers run. Load and tasks have the other one."""
+"""The core for proxies. The load generator and backends use the other one."""
 TASKS = (18080, 18081, 18082, 18083)
 BIG = {"64k": 64 << 10, "10m": 10 << 20}
 
@@ -89,7 +89,7 @@ def listens(port: int) -> bool:
 
 @contextlib.contextmanager
 def program(port: int, *argv: str) -> Iterator[int]:
-    """Run a program until the block ends; it begins once a port answers."""
+    """Run a program for the duration of the block, which starts once `port` is open."""
     process = subprocess.Popen(argv, stderr=subprocess.DEVNULL)
     try:
         for _ in range(600):
@@ -106,7 +106,7 @@ def program(port: int, *argv: str) -> Iterator[int]:
 
 @contextlib.contextmanager
 def tasks(work: Path) -> Iterator[None]:
-    """Run what is behind all routers: nginx on four ports, on the core of the load."""
+    """Run the backends: nginx on four ports, on the load generator's core."""
     (work / "files").mkdir()
     for name, size in BIG.items():
         (work / "files" / name).write_bytes(b"x" * size)

@@ -1,6 +1,6 @@
-"""Round trips through tunnels, as WebSockets have them.
+"""Generates WebSocket-style round trips over upgraded connections.
 
-`python -m bench.ingress.tunnel PORT SECONDS` makes them; without arguments it is the task behind.
+`python -m bench.ingress.tunnel PORT SECONDS` is the client; without arguments it is the server.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ AGREES = (
 
 
 def answers(sock: socket.socket) -> bool:
-    """Send back what came; say whether the other side is there."""
+    """Echo the received data; return whether the connection is still open."""
     with contextlib.suppress(OSError):
         data = sock.recv(4096)
         return bool(sock.send(AGREES if data.startswith(b"GET ") else data))
@@ -34,7 +34,7 @@ def answers(sock: socket.socket) -> bool:
 
 
 def serve() -> None:
-    """Agree to every tunnel, and send back what comes."""
+    """Accept every upgrade and echo all data."""
     listener = socket.create_server(("127.0.0.1", TUNNEL_PORT), backlog=CONNECTIONS)
     poll = select.epoll()
     poll.register(listener, select.EPOLLIN)
@@ -67,7 +67,7 @@ def tunnels(port: int) -> Iterator[dict[int, socket.socket]]:
 
 
 def main() -> None:
-    """Say how often a message came back; each connection has one under way."""
+    """Print the number of round trips, with one in flight per connection."""
     port, seconds = int(sys.argv[1]), float(sys.argv[2])
     count = 0
     with tunnels(port) as open_, select.epoll() as poll:

@@ -1,1 +1,1 @@
-"""What the network costs, beside the kernel alone."""
+"""Benchmarks of the data plane."""

@@ -1,4 +1,4 @@
-"""Calls one address over and over, from inside a network namespace, and notes what comes of it."""
+"""Connects to an address repeatedly from a network namespace and records the results."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from typing import Final
 
 PAUSE_S: Final = 0.005
 ANSWER_S: Final = 0.1
-"""A call that takes longer is given up: one that begins later may be answered sooner."""
+"""Timeout of one attempt. It is short because a later attempt may succeed sooner."""
 PATIENCE_S: Final = 30.0
 LOST_S: Final = 0.9
-"""A call that takes longer was sent to nobody first: the kernel tries again after a second."""
+"""A slower connection lost its first SYN, which the kernel retransmits after a second."""
 CLONE_NEWNET: Final = 0x40000000
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def now_s() -> float:
-    """Return the machine's time, as /proc/uptime tells it in containers, too."""
+    """Return the time since boot, which matches /proc/uptime in containers."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where one asks from, and what."""
+    """A source namespace and the address to probe from it."""
 
     host: str
     way: str
-    """How its host leads to the tasks."""
+    """The path to the tasks: virtual IP or published port."""
     namespace: str
     """Path of the network namespace."""
     address: str
     port: int
 
     def enter(self) -> None:
-        """Let the calling thread be there from now on."""
+        """Move the calling thread into the namespace."""
         file = os.open(self.namespace, os.O_RDONLY)
         try:
             if _LIBC.setns(file, CLONE_NEWNET):
@@ -65,11 +65,11 @@ def first_page(place: Place) -> tuple[float, str]:
             if page := place.page():
                 return now_s(), page
         time.sleep(PAUSE_S)
-    raise TimeoutError(f"nobody answered within {PATIENCE_S:g} s: {place}")
+    raise TimeoutError(f"no response within {PATIENCE_S:g} s: {place}")
 
 
 def until_refused(place: Place) -> None:
-    """Return once nobody answers."""
+    """Return once connections are refused."""
     place.enter()
     while True:
         try:
@@ -82,7 +82,7 @@ def until_refused(place: Place) -> None:
 
 
 def last_lost(place: Place, enough: threading.Event) -> float:
-    """Return when the last call began that led to nobody; 0 when there was none."""
+    """Return the start time of the last lost connection; 0 if there was none."""
     place.enter()
     calls = Calls()
     while not enough.is_set():
@@ -96,7 +96,7 @@ def last_lost(place: Place, enough: threading.Event) -> float:
 
 
 class Calls:
-    """Connections that are begun without waiting for those before them."""
+    """Concurrent non-blocking connection attempts."""
 
     def __init__(self) -> None:
         self.waiting: dict[int, tuple[float, socket.socket]] = {}

@@ -1,4 +1,4 @@
-"""A container calls one on another machine: by a network that is open, and by an encrypted one."""
+"""Compares unencrypted and encrypted overlays between containers on two hosts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BULK_BYTES = 32 << 20
 
 
 def measure() -> Iterator[Figure]:
-    """Yield all figures. What encrypts is the best that this machine has."""
+    """Yield all figures, using the fastest WireGuard backend available."""
     with two_machines(CARRIERS, CARRIERS) as open_, two_machines(CARRIERS, CARRIERS) as encrypted:
         _connect(open_, is_encrypted=False)
         _connect(encrypted, is_encrypted=True)

@@ -1,7 +1,7 @@
-"""What one endpoint among many costs a node: `python -m bench.network.node`, as root.
+"""Measures the cost of one endpoint update: `python -m bench.network.node`, as root.
 
-Its own parts, from what managers and neighbours tell to the kernel, in a network namespace. Each
-service has a virtual address, a published port and ten tasks on other nodes, all on one overlay.
+Runs a node's networking components in a network namespace. Each service has a virtual IP, a
+published port and ten tasks on other nodes, all on one overlay.
 """
 
 from __future__ import annotations
@@ -76,14 +76,14 @@ class Node:
         self._seen.take(report, 0.0)
 
     async def tell(self, *services: ServiceEndpoints) -> None:
-        """Speak as managers do; return when the kernel's rules follow."""
+        """Deliver endpoints from the managers and wait for the kernel rules."""
         self.routes.balancers.update((one.id, one) for one in services)
         self.routes.told_index += 1
         self.routes.refresh()
         await self.routes.followed(self.routes.told_index - 1)
 
     async def gossip(self, *services: ServiceEndpoints) -> None:
-        """Speak as neighbours do; return when the kernel's rules and entries follow."""
+        """Deliver endpoints by gossip and wait for the kernel rules and overlay entries."""
         report = GossipReport()
         for one in services:
             for member in one.members:
@@ -113,17 +113,15 @@ async def _figures(node: Node, count: int) -> dict[str, float]:
         found.setdefault(what, []).append((now() - began_s) * 1e3)
 
     services = [service(number) for number in range(count)]
-    await timed("managers tell of all", node.tell(*services))
-    await timed("neighbours tell of all", node.gossip(*services))
+    await timed("all endpoints from managers", node.tell(*services))
+    await timed("all endpoints from gossip", node.gossip(*services))
     for turn in range(ROUNDS):
-        await timed(
-            "managers tell of one endpoint", node.tell(service(0, ENDPOINTS - 1 + turn % 2))
-        )
+        await timed("one endpoint from managers", node.tell(service(0, ENDPOINTS - 1 + turn % 2)))
         await asyncio.sleep(0.02)
     for turn in range(ROUNDS):
         grown = service(turn % 10, ENDPOINTS + 1 + turn // 10)
-        await timed("neighbours tell of one", node.gossip(grown))
-        await timed("the first name after that", node.ask("example.org"))
+        await timed("one endpoint from gossip", node.gossip(grown))
+        await timed("first DNS query after that", node.ask("example.org"))
     await timed(
         f"CPU in {2 * CHECK_S:.0f} s of rest", asyncio.sleep(2 * CHECK_S), time.process_time
     )
@@ -158,7 +156,7 @@ def measure(count: int) -> dict[str, float]:
 def main() -> None:
     look_seldom()
     few, many = map(measure, SIZES)
-    print(f"{'ms, with so many services':35}{SIZES[0]:9}{SIZES[1]:9}")
+    print(f"{'ms, by number of services':35}{SIZES[0]:9}{SIZES[1]:9}")
     for what in few:
         print(f"{what:35}{few[what]:9.1f}{many[what]:9.1f}")
 

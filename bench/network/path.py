@@ -1,7 +1,7 @@
-"""A task calls another one on the same bridge: directly, and by the service's virtual address.
+"""Compares direct connections with connections through a virtual IP on one bridge.
 
-Both ways are taken by turns, a slice each, so that busy moments of the machine meet both; a
-ratio is the median of the ratios of neighbouring slices.
+The paths are measured in alternating slices so that background load affects both. A ratio is the
+median over adjacent slices.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Figure:
 
 @contextlib.contextmanager
 def machines() -> Iterator[tuple[Machine, Machine, Machine]]:
-    """Give a node, a task that serves on its bridge and one that asks."""
+    """Yield a node, and a server and a client on its bridge."""
     node, server, client = Machine("node"), Machine("server"), Machine("client")
     try:
         node.add_bridge("br0", f"{GATEWAY}/16")
@@ -73,7 +73,7 @@ def measure() -> list[Figure]:
 
 @contextlib.contextmanager
 def serving(machine: str, address: str) -> Iterator[None]:
-    """Let the other end answer in a namespace."""
+    """Run the benchmark server in a namespace."""
     peer = subprocess.Popen(
         ["nsenter", f"--net=/run/netns/{machine}",
          sys.executable, "-m", "bench.network.peer", address, str(PORT)],

@@ -1,7 +1,7 @@
-"""The other end: `python -m bench.network.peer ADDRESS PORT` serves until it is killed.
+"""The benchmark server: `python -m bench.network.peer ADDRESS PORT` runs until killed.
 
-What a connection is for, its first byte says: b"p" sends every byte back at once, b"s" swallows
-what comes and says at the end that it has, b"c" is closed.
+A connection's first byte selects the mode: b"p" echoes, b"s" discards all data and acknowledges the
+end, and b"c" closes.
 """
 
 from __future__ import annotations

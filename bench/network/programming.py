@@ -77,7 +77,7 @@ def _published(count: int) -> dict[Listener, tuple[Hop, ...]]:
 
 
 def _with_another(rules: Rules, kept: int) -> Rules:
-    """Return them with another last endpoint for one service, which then has so many."""
+    """Return the rules with one service's last endpoint replaced, cut to `kept` endpoints."""
     field = "virtual" if rules.virtual else "published"
     each = getattr(rules, field)
     first, second, *_ = each

@@ -1,4 +1,4 @@
-"""How soon every node reaches a task that is ready, and none sends to one whose node has died.
+"""Measures how soon nodes reach a ready task, and stop using the tasks of a failed node.
 
 Run as root: python -m bench.network.reach [--starts 120] [--deaths 4]
 """
@@ -29,7 +29,7 @@ QUIET_S = 1.5
 """After so long without a lost call there will be none."""
 REACHED_S, GONE_S = 0.3, 0.2
 Took = Mapping[str, Sequence[float]]
-"""Way -> seconds, of each host and turn."""
+"""Path -> seconds, for each host and round."""
 
 
 def starts(cluster: Cluster, count: int) -> Took:
@@ -51,7 +51,7 @@ def starts(cluster: Cluster, count: int) -> Took:
 
 
 def deaths(cluster: Cluster, count: int, *, of_leaders: bool) -> Took:
-    """Let hosts die one by one: from when another's gossip knows it to its last lost call."""
+    """Power off hosts one by one; measure from gossip detection to the last lost connection."""
     took: dict[str, list[float]] = defaultdict(list)
     for _ in range(count):
         leader = cluster.leader(cluster.hosts[0])
@@ -77,7 +77,7 @@ def deaths(cluster: Cluster, count: int, *, of_leaders: bool) -> Took:
 
 
 def _known_s(cluster: Cluster, host: Host, after_s: float) -> float:
-    """Return when a host's gossip knew of a death, once it does."""
+    """Wait until a host's gossip detects a failure; return the time of detection."""
     log = cluster.state_dir(host) / "daemon.log"
     until(lambda: any(at > after_s for at in _deaths_in(log)), 60, f"{host.name} knows of it")
     return next(at for at in _deaths_in(log) if at > after_s)

@@ -1,6 +1,4 @@
-"""Three managers, each a test host with a Docker Engine of its own, and tasks that tell when they
-were ready.
-"""
+"""Sets up three managers on test hosts, with tasks that serve their own start time."""
 
 from __future__ import annotations
 
@@ -32,7 +30,7 @@ class Kind:
 
     name: str
     published: int
-    """The port of node 0's, if there were one."""
+    """Base port; the node's number is added to it."""
     target: int
 
 
@@ -65,8 +63,10 @@ def three_hosts() -> Iterator[Cluster]:
 
 
 def _stack(node_ids: Sequence[str]) -> dict[str, Any]:
-    """Return who asks on each node, and for each N: `onN`, that serves on node N when it is
-    started, and `offN`, that is on the others and refuses all calls, which costs it nothing.
+    """Return a stack with a global client service and two services for each node N.
+
+    `onN` serves on node N when scaled up. `offN` runs on the other nodes and refuses all
+    connections, which uses no CPU.
     """
     common = {"image": IMAGE, "networks": ["wide"], "stop_grace_period": "0s"}
     idle = {**common, "command": ["sleep", "86400"]}
@@ -87,7 +87,7 @@ def _stack(node_ids: Sequence[str]) -> dict[str, Any]:
 
 
 def places(cluster: Cluster, kind: Kind, number: int, askers: Iterable[Host]) -> list[Place]:
-    """Return where hosts are asked for a service: by a container, and from outside."""
+    """Return a service's probe targets on each host: from a container and from outside."""
     argv = ("service", "inspect", f"t_{kind.name}{number}", "--format", "json")
     shown = cluster.swarmpy(cluster.hosts[0], *argv)
     (virtual,) = json.loads(shown.stdout)["virtual_addresses"]
@@ -104,7 +104,7 @@ def places(cluster: Cluster, kind: Kind, number: int, askers: Iterable[Host]) ->
 
 
 def revive(cluster: Cluster, host: Host, witness: Host) -> None:
-    """Let a host that is off take part again, with all its tasks; another one says when."""
+    """Power a host on and wait until `witness` reports it and its tasks as running."""
     host.power_on()
     cluster.start_node(host)
     until(lambda: cluster.all_ready(witness), 60, "the node is back")

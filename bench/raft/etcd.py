@@ -76,7 +76,7 @@ class Etcd:
         await self.settle()
 
     async def fail_over(self) -> float:
-        """Kill the leader; return the seconds to the next commit. Then all is as before."""
+        """Kill the leader and return the seconds to the next commit; then restart it."""
         name = await self._leader()
         survivors = [self._clients[other] for other in NAMES if other != name]
         began = time.monotonic()
@@ -133,7 +133,7 @@ class Etcd:
             )
 
     def _status(self, name: str) -> dict[str, str]:
-        """Return what a member says of itself; {} when it does not answer."""
+        """Return a member's status; {} if it does not respond."""
         url = f"http://{self._clients[name]}/v3/maintenance/status"
         request = urllib.request.Request(url, data=b"{}")
         try:

@@ -80,7 +80,7 @@ class BenchMember:
             case "fill":
                 return await self._fill(values["count"])
             case _:
-                raise AssertionError(f"no order: {order}")
+                raise AssertionError(f"unknown command: {order}")
 
     def _entry(self) -> bytes:
         self._count += 1
@@ -94,7 +94,7 @@ class BenchMember:
         return {"applied": True}
 
     async def _load(self, outstanding: int, seconds: float) -> Answer:
-        """Keep so many proposals outstanding; return the slice."""
+        """Keep `outstanding` proposals in flight; return the slice's statistics."""
         latencies: list[float] = []
         began = time.perf_counter()
         end = began + seconds

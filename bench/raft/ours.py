@@ -20,7 +20,7 @@ PAUSE_S = 0.005
 
 
 class Ours:
-    """Default settings, but for those that are given."""
+    """A three-member Raft cluster with default settings, except for the given ones."""
 
     def __init__(self, directory: Path, **settings: float) -> None:
         self._directory = directory
@@ -52,7 +52,7 @@ class Ours:
         await self.settle()
 
     async def fail_over(self) -> float:
-        """Kill the leader; return the seconds to the next commit. Then all is as before."""
+        """Kill the leader and return the seconds to the next commit; then restart it."""
         leader = await self._leader()
         name = self._name_of(leader)
         began = time.monotonic()

@@ -22,4 +22,4 @@ async def recovery(ours: Ours, etcd: Etcd, restarts: int) -> None:
         [await system.restart_follower() for _ in range(restarts)] for system in (ours, etcd)
     ]
     mine, theirs = (statistics.median(times_s) for times_s in taken_s)
-    row("start to having all", f"{mine:.2f} s", f"{theirs:.2f} s", mine / theirs, "<= 2 s")
+    row("restart and catch up", f"{mine:.2f} s", f"{theirs:.2f} s", mine / theirs, "<= 2 s")

@@ -1,4 +1,4 @@
-"""Lines of a table that is read while it grows."""
+"""Prints result rows as they are measured."""
 
 from __future__ import annotations
 

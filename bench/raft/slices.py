@@ -1,4 +1,4 @@
-"""What one slice of load found."""
+"""Statistics of one time slice of load."""
 
 from __future__ import annotations
 
