@@ -39,9 +39,9 @@ def detection(profile: Profile, name: str, size: int, kills: int, goal_s: float)
             known.append(sorted(times)[needed - 1] - began_s)
             swarm.run(swarm.now + APART_S)
         label = f"{name}, N = {size:,}, {what} killed"
-        row(f"{label}: first to know, median of {kills}", f"{median(first):.1f} s", "", met=None)
+        row(f"{label}: first detection, median of {kills}", f"{median(first):.1f} s", "", met=None)
         row(
-            f"{label}: 99.9 % know, median",
+            f"{label}: detected by 99.9 %, median",
             f"{median(known):.1f} s, worst {max(known):.1f} s",
             f"<= {goal_s:g} s",
             met=median(known) <= goal_s,

@@ -69,16 +69,16 @@ async def kill(nodes: int, rounds: int) -> None:
                 await asyncio.sleep(2)
             for cluster in clusters:
                 label, wrong = cluster.label, len(set(cluster.dead) - set(names))
-                row(f"{label}: first to know", _spread(firsts[label]), "", met=None)
-                row(f"{label}: all know", _spread(lasts[label]), "", met=None)
+                row(f"{label}: first detection", _spread(firsts[label]), "", met=None)
+                row(f"{label}: detected by all", _spread(lasts[label]), "", met=None)
                 met = None if label == "serf" else wrong == 0
-                row(f"{label}: wrongly dead", f"{wrong}", "0", met=met)
+                row(f"{label}: false positives", f"{wrong}", "0", met=met)
             if "serf" in firsts:
                 peer = statistics.median(firsts["serf"])
                 for label, goal in (("default", 0.65), ("lan", 1.1)):
                     ratio = statistics.median(firsts[label] or [math.inf]) / peer
                     met = ratio <= goal
-                    row(f"{label}: first to know", f"{ratio:.2f} x serf", f"<= {goal} x", met=met)
+                    row(f"{label}: first detection", f"{ratio:.2f} x serf", f"<= {goal} x", met=met)
         finally:
             for cluster in clusters:
                 cluster.end()
@@ -114,7 +114,7 @@ async def stop(nodes: int, rounds: int, profile: str) -> None:
 
 
 async def many(nodes: int, seconds: float) -> None:
-    """Print the CPU, the wrong events and the spread of one update."""
+    """Print the CPU use, false events and propagation time of one update."""
     title(f"{nodes:,} encrypted sockets in one process")
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -1,4 +1,4 @@
-"""The ingress router beside nginx, HAProxy and Envoy, one core each: `scripts/bench ingress`."""
+"""Compares the ingress with nginx, HAProxy and Envoy, one core each: `scripts/bench ingress`."""
 
 from __future__ import annotations
 

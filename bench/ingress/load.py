@@ -62,7 +62,7 @@ CASES = (
 @dataclass(frozen=True)
 class Measured:
     cpu_us: float
-    """Of the router, for one request."""
+    """The proxy's CPU time per request."""
     errors: int
     requests: int
 
@@ -95,7 +95,7 @@ def command(peer: Peer, case: Case, seconds: int, work: Path) -> list[str]:
 
 
 def measure(peer: Peer, case: Case, seconds: int, work: Path) -> Measured:
-    """Send as many requests as go in some seconds."""
+    """Send requests as fast as possible for `seconds`."""
     argv = ["taskset", "-c", "0", *command(peer, case, seconds, work)]
     before = cpu_ns(peer.pids)
     told = subprocess.run(argv, check=True, capture_output=True, text=True).stdout

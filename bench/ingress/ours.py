@@ -1,4 +1,4 @@
-"""Our router as a node runs it, with one worker."""
+"""Runs the ingress router as a node does, with one worker."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarmpy.ingress.ports import Port
 async def running(
     ports: Sequence[Port], table: IngressTable
 ) -> AsyncIterator[tuple[HttpRouter, int]]:
-    """Answer on these ports for the length of a block; give the router and its worker's pid."""
+    """Serve `ports` for the duration of the block; yield the router and its worker's pid."""
     router = HttpRouter(ports, SystemClock(), log_every=0)
     before = set(children())
     await router.start()

@@ -100,9 +100,9 @@ class Calls:
 
     def __init__(self) -> None:
         self.waiting: dict[int, tuple[float, socket.socket]] = {}
-        """Descriptor -> when it was begun, and the call."""
+        """File descriptor -> start time and socket."""
         self.lost_s = 0.0
-        """When the last one began that was lost."""
+        """Start time of the last lost connection."""
         self._poll = select.poll()
 
     def begin(self, place: Place) -> None:
@@ -113,7 +113,7 @@ class Calls:
         self._poll.register(sock, select.POLLOUT)
 
     def settle(self, timeout_ms: int) -> None:
-        """Forget those that were accepted or refused, and note which took too long."""
+        """Close finished attempts and record those that took too long."""
         for number, _ in self._poll.poll(timeout_ms):
             began_s, sock = self.waiting.pop(number)
             self._poll.unregister(number)

@@ -1,4 +1,4 @@
-"""The router in Python beside HAProxy in TCP mode, one core each.
+"""Compares the userspace proxy with HAProxy in TCP mode, on one core each.
 
 Run: python -m bench.network.mesh
 """
@@ -41,7 +41,7 @@ backend b
 
 
 async def serve() -> None:
-    """Be the router, until killed."""
+    """Run the proxy until killed."""
     mesh = MeshRouter("127.0.0.1", SystemClock(), random.Random(1))
     await mesh.start()
     endpoints = tuple(Endpoint("127.0.0.1", port, str(port)) for port in TASKS)
@@ -57,7 +57,7 @@ def main() -> None:
         router = ("taskset", "-c", CORE, sys.executable, "-m", "bench.network.mesh", "serve")
         ours = Peer("swarmpy", PORT, 0, (stack.enter_context(program(PORT, *router)),))
         theirs = stack.enter_context(haproxy(work, HAPROXY_CONFIG))
-        print(f"{'CPU for one request, us':38}{'swarmpy':>9}{'haproxy':>9}   theirs costs")
+        print(f"{'CPU for one request, us':38}{'swarmpy':>9}{'haproxy':>9}   relative cost")
         for case in CASES:
             if case.name in MEASURED:
                 compare([ours, theirs], case, ROUNDS, 1, work)

@@ -1,4 +1,4 @@
-"""How long the kernel's rules take to write: all at once, and one endpoint at a time."""
+"""Measures the time to write nftables rules, in full and for one endpoint."""
 
 from __future__ import annotations
 

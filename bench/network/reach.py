@@ -26,14 +26,14 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
 
 QUIET_S = 1.5
-"""After so long without a lost call there will be none."""
+"""Time without a lost connection after which no more are expected."""
 REACHED_S, GONE_S = 0.3, 0.2
 Took = Mapping[str, Sequence[float]]
 """Path -> seconds, for each host and round."""
 
 
 def starts(cluster: Cluster, count: int) -> Took:
-    """Start tasks one by one, each host's in its turn: from ready to the first answer."""
+    """Start tasks one at a time on each host; measure from ready to the first response."""
     took: dict[str, list[float]] = defaultdict(list)
     numbers = [host.number for host in cluster.hosts]
     asked = {number: places(cluster, ON, number, cluster.hosts) for number in numbers}
@@ -84,7 +84,7 @@ def _known_s(cluster: Cluster, host: Host, after_s: float) -> float:
 
 
 def _deaths_in(log: Path) -> Iterator[float]:
-    """Yield when gossip knew of deaths, in the time of `now_s`."""
+    """Yield the times at which gossip detected failures, on the clock of `now_s`."""
     since_boot_s = now_s() - time.time()
     for line in log.read_text().splitlines():
         if "neighbour_away" in line:

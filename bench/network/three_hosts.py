@@ -39,7 +39,7 @@ ON, OFF = Kind("on", 8100, 80), Kind("off", 8110, 81)
 
 @contextlib.contextmanager
 def three_hosts() -> Iterator[Cluster]:
-    """Give a swarm with the stack "t" on it."""
+    """Yield a swarm that runs the stack "t"."""
     with tempfile.TemporaryDirectory() as root:
         image = f"{root}/image.tar"
         with bench_engine() as engine:

@@ -1,9 +1,9 @@
-"""Our Raft beside etcd's: throughput, fail-over, restart, memory, and objects through the API.
+"""Compares Raft with etcd: throughput, failover, restart, memory and bulk writes.
 
     scripts/bench raft [--quick] [--only PART]
 
-Three members each, on one disk, with fsync on, by turns. Ours speak mutual TLS, etcd's plain text;
-ours make their load in the leader's process, etcd's comes from h2load.
+Each has three members on one disk, with fsync enabled, and they run alternately. SwarmPy uses
+mutual TLS and generates load in the leader; etcd uses plain text and is loaded by h2load.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Objects through our control API, 100 a call, beside single puts to etcd's API."""
+"""Compares control API writes of 100 objects per call with single puts to etcd."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def bulk(client: Client, etcd: Etcd, rounds: int, seconds: float) -> None:
 async def _rate(
     call: Callable[[str], Awaitable[object]], names: Iterator[str], seconds: float
 ) -> float:
-    """Call with ever new names for a while; return the objects written in a second."""
+    """Call with new names for `seconds`; return the objects written per second."""
     began = time.perf_counter()
     end = began + seconds
     answered = 0

@@ -1,4 +1,4 @@
-"""Three members of etcd: a process each, plain text on the loopback, fsync on, as Debian has it."""
+"""Runs three etcd processes on loopback, in plain text and with fsync enabled."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Etcd:
         return slice_of(latencies, took_s, cpu_s(pid) - before_s)
 
     async def fill(self, count: int) -> None:
-        """Commit so many entries."""
+        """Commit `count` entries."""
         await self._h2load(
             await self._leader(), "--max-concurrent-streams=256", f"--requests={count}"
         )
@@ -91,7 +91,7 @@ class Etcd:
         return took_s
 
     async def restart_follower(self) -> float:
-        """Kill and start a follower; return the seconds until it has applied all there is."""
+        """Restart a follower; return the seconds until it has caught up."""
         leader = await self._leader()
         name = next(name for name in NAMES if name != leader)
         process = self._running.pop(name)

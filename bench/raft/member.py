@@ -1,6 +1,6 @@
-"""One of our members in a process of its own, which also makes the load while it leads.
+"""A Raft member process that also generates the load while it is the leader.
 
-Nothing but Raft is measured: values go in at `RaftNode.propose` and the state is a dict.
+Only Raft is measured: values enter at `RaftNode.propose`, and the state is a dict.
 """
 
 from __future__ import annotations

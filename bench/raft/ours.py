@@ -1,4 +1,4 @@
-"""Three members of ours: a process each, mutual TLS on the loopback, fdatasync on."""
+"""Runs three Raft member processes on loopback, with mutual TLS and fdatasync."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Ours:
         )
 
     async def fill(self, count: int) -> None:
-        """Commit so many entries."""
+        """Commit `count` entries."""
         await (await self._leader()).ask("fill", 600, count=count)
         await self.settle()
 
@@ -66,7 +66,7 @@ class Ours:
         return took_s
 
     async def restart_follower(self) -> float:
-        """Kill and start a follower; return the seconds until it has applied all there is."""
+        """Restart a follower; return the seconds until it has caught up."""
         leader = await self._leader()
         name = next(name for name, child in self._running.items() if child is not leader)
         await self._running[name].kill()

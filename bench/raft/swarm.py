@@ -1,4 +1,4 @@
-"""A swarm of three managers of ours, as daemons: what a user has, on three loopback addresses."""
+"""Runs three manager daemons on loopback addresses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ START_S = 60.0
 
 @asynccontextmanager
 async def swarm(root: Path) -> AsyncIterator[Client]:
-    """Give a client of the first manager, which leads, once all three are members."""
+    """Yield a client of the first manager, the leader, once all three are members."""
     daemons: list[subprocess.Popen[bytes]] = []
     try:
         first = await asyncio.to_thread(_prepare_first, root)
