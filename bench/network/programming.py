@@ -1,4 +1,4 @@
-"""How long the kernel's rules take to write: all at once, and one endpoint at a time."""
+"""Measures the time to write nftables rules, in full and for one endpoint."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def _published(count: int) -> dict[Listener, tuple[Hop, ...]]:
 
 
 def _with_another(rules: Rules, kept: int) -> Rules:
-    """Return them with another last endpoint for one service, which then has so many."""
+    """Return the rules with one service's last endpoint replaced, cut to `kept` endpoints."""
     field = "virtual" if rules.virtual else "published"
     each = getattr(rules, field)
     first, second, *_ = each

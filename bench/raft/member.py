@@ -1,6 +1,6 @@
-"""One of our members in a process of its own, which also makes the load while it leads.
+"""A Raft member process that also generates the load while it is the leader.
 
-Nothing but Raft is measured: values go in at `RaftNode.propose` and the state is a dict.
+Only Raft is measured: values enter at `RaftNode.propose`, and the state is a dict.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class BenchMember:
             case "fill":
                 return await self._fill(values["count"])
             case _:
-                raise AssertionError(f"no order: {order}")
+                raise AssertionError(f"unknown command: {order}")
 
     def _entry(self) -> bytes:
         self._count += 1
@@ -94,7 +94,7 @@ class BenchMember:
         return {"applied": True}
 
     async def _load(self, outstanding: int, seconds: float) -> Answer:
-        """Keep so many proposals outstanding; return the slice."""
+        """Keep `outstanding` proposals in flight; return the slice's statistics."""
         latencies: list[float] = []
         began = time.perf_counter()
         end = began + seconds
