@@ -84,7 +84,7 @@ def check_stacks(asked: Asked, problems: Problems) -> None:
             if found is None:
                 one.raise_any()
             else:
-                problems.add(found.place, f"{found.kind}/{found.name}", what.replace("; ", ", "))
+                problems.add(found.place, f"{found.kind}/{found.name}", what)
 
 
 ENDINGS = frozenset({".json", ".yaml", ".yml", ".ymal", ".yam"})
